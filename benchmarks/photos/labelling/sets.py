@@ -11,11 +11,10 @@ from benchmarks.photos.experiments import BACKBONE
 from benchmarks.photos.runner import features_of
 from quorate.data.encoding._statistics import UnitParts, image_features
 from quorate.infra import settings
-from quorate.learning.objectives import names_and_texts
 from quorate.models._inner_blocks import inner_blocks
 from quorate.pixels.decoding import find_images
 from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.experiment import Model
 
 FOR_SETTINGS = ("blood-cells", "cracks", "groceries", "solar-cells", "trashnet")
 FOR_REPORT = ("aerial-captions", "brain-mri", "eurosat", "pacs", "steel")
@@ -58,7 +57,7 @@ class Draw:
 @cache
 def read(folder: Path) -> Photos:
     """Encode a set. Without real owners, each class is divided among three with shares from Dirichlet(1)."""
-    files = tuple(sorted(find_images(folder)))
+    files = tuple(sorted(find_images([folder])[0]))
     classes, y = np.unique([_class_of(file) for file in files], return_inverse=True)
     places, owners = np.unique([file.parent.parent.name for file in files], return_inverse=True)
     if len(places) == 1 or "test" in places:
@@ -68,7 +67,8 @@ def read(folder: Path) -> Photos:
     features = features_of(SIGLIP.model_dump_json(), settings.read().cache)
     widths = (features.backbone.dim, *inner_blocks(features.backbone).statistics)
     x = UnitParts(widths)(image_features(features, with_statistics=True).images(files).features)
-    names, texts = names_and_texts(Experiment(name="texts", sites=("one",)), classes.tolist(), features)
+    names = classes.tolist()
+    texts = features.texts(names, Model.model_fields["prompts"].default)
     return Photos(files, tuple(names), x, torch.tensor(y), torch.tensor(owners), features.scale() * texts)
 
 

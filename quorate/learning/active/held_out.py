@@ -8,10 +8,11 @@ import torch
 from quorate.data._near_copies import evenly
 from quorate.learning.active.archive import Archive
 
-MOST_FOLDS = 5
+MOST_FOLDS = 25
+"""A model that lacks a fold is a little worse, which matters most with few patients."""
 
-FEW_LABELS, LEFT_OUT = 1000, 0.1
-"""With more labels there are only so many folds that each has about this share of them, which saves time."""
+LEARNED_IN_ALL, LEFT_OUT = 5000, 0.1
+"""To save time, all folds together learn from about so many images. A fold still has at most this share of them."""
 
 MOST_TESTED = 1000
 """More images would hardly narrow the interval."""
@@ -53,7 +54,7 @@ def held_out(archive: Archive, may_test: torch.Tensor) -> Tested:
 
 
 def _fold_count(tested: int, labelled: int) -> int:
-    return MOST_FOLDS if labelled <= FEW_LABELS else min(MOST_FOLDS, math.ceil(tested / labelled / LEFT_OUT))
+    return max(min(MOST_FOLDS, LEARNED_IN_ALL // labelled), math.ceil(tested / labelled / LEFT_OUT))
 
 
 def _are_copies(archive: Archive, places: torch.Tensor) -> torch.Tensor:
