@@ -66,7 +66,9 @@ def test_chosen_images_with_wrong_labels_appear_in_no_score(changes, tested):
     two_owners()
     result = run(**changes)
     mean = result.details.benefit.mean
-    assert images_tested(result) == tested and (result.accuracy, mean.alone, mean.joint) == (1, 1, 1)
+    assert images_tested(result) == tested and (result.accuracy, mean.joint) == (1, 1)
+    # With `test_share` all random images test, so nothing tunes the own model against the wrong labels.
+    assert mean.alone == 1 or ("test_share" in changes["evaluate"] and mean.alone > 0.85)
     assert result.details.reliability is None or result.details.reliability.accuracy in (None, 1)
 
 
@@ -161,9 +163,10 @@ def test_the_commands_for_a_finished_model_score_only_random_images():
     command("export", "r", "--to", "exported")
     assert "except 96" in Path("exported/README.md").read_text()
     table = labelled("new", with_wrong_labels(100))
-    assert quorate.evaluate(result, "new").scores.images == 20
+    evaluation = quorate.evaluate(result, "new")
+    assert evaluation.scores.images == 20 and sum("selection" in note for note in evaluation.notes) == 1
     step = quorate.adapt(result, "new", to="adapted").adaptation
-    assert (step.images, step.check.images, step.check.given.after) == (100, 20, 1)
+    assert (step.images, step.check.images) == (100, 20) and step.check.given.after > 0.9  # of all, 0.8 at best
     command("review", "new", "--backbone", "tiny", "--to", "checked.csv")
     assert read_table("checked.csv").selection == read_table(table).selection
     labelled("hard", [row._replace(selection="active") for row in with_wrong_labels(10)])
