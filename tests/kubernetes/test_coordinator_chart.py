@@ -152,6 +152,13 @@ def test_every_variable_is_a_setting_and_the_user_s_replace_the_chart_s(helm: He
         assert variables(container(objects, "service"))["QUORATE_LOG"] == "debug"
 
 
+@pytest.mark.parametrize("values", [{}, GATEWAY], ids=["pool", "gateway"])
+def test_commands_and_variables_are_text(helm: Helm, values: dict[str, Any]) -> None:
+    for one in (one for pod in pods(helm.render(CHART, values)) for one in containers(pod)):
+        texts = [*one.get("command", []), *(entry.get("value", "") for entry in one.get("env", []))]
+        assert all(isinstance(text, str) for text in texts), one["name"]
+
+
 def test_advice_is_spelled_for_kubectl(helm: Helm) -> None:
     rules = variables(container(helm.render(CHART, {}, "--namespace", "lab"), "service"))["QUORATE_COMMANDS"]
     host = HostCommands.parse(rules, COMMANDS)

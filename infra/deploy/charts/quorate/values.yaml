@@ -1,4 +1,5 @@
 # The coordinator of a federation (docs/kubernetes.md). values.schema.json refuses unknown keys.
+# Pods do not notice a change inside a Secret. Name a new Secret, or use `kubectl rollout restart`.
 
 # The image that `docker compose build` makes. Push it to a registry that your nodes can reach.
 image:
@@ -62,7 +63,7 @@ gateway:
     loadBalancerSourceRanges: []
     # The gateway allows 500 connections per address, so it should see those of the sites.
     externalTrafficPolicy: Local
-  resources: # for the gateway and for the relay, each
+  resources: # for the gateway, the relay and the init containers, each
     requests: {cpu: 20m, memory: 128Mi}
 
 # The pool, whose workers play simulated owners.

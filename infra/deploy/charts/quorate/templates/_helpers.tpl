@@ -43,7 +43,8 @@
 
 {{/* The variables of every container of Quorate, as a map. */}}
 {{- define "quorate.commonEnv" -}}
-USER: quorate {{/* torch needs a name for a uid that the image does not know */}}
+USER: quorate {{/* libraries need a name and a home, also for a uid that the image does not know */}}
+HOME: /tmp
 QUORATE_LOG: {{ .Values.logLevel }}
 QUORATE_COMMANDS: {{ include "quorate.commands" . | quote }}
 {{- end }}
@@ -154,4 +155,20 @@ podAffinity:
       labelSelector:
         matchLabels:
           {{- include "quorate.selectorLabels" . | nindent 10 }}
+{{- end }}
+
+{{/*
+An init container that waits for the chart's Valkey. Workers and the relay exit if Redis is missing at their start, and
+Kubernetes would wait ever longer before it starts them again. (list $ IMAGE)
+*/}}
+{{- define "quorate.awaitValkey" -}}
+{{- $root := first . -}}
+- name: await-valkey
+  {{- include "quorate.container" (last .) | nindent 2 }}
+  command:
+    - bash
+    - -c
+    - |
+      until timeout 2 bash -c ': </dev/tcp/{{ include "quorate.name" (list $root "redis") }}/6379'; do sleep 1; done
+  resources: {{ toJson $root.Values.gateway.resources }}
 {{- end }}

@@ -21,6 +21,9 @@
           volumeMounts:
             - {name: data, mountPath: /keys, subPath: keys}
             - {name: keys-secret, mountPath: /secrets/keys, readOnly: true}
+        {{- if and $gateway.enabled (not .Values.redis.url) }}
+        {{- include "quorate.awaitValkey" (list . .Values.image) | nindent 8 }}
+        {{- end }}
       # These share no process namespace, or the gateway could read the secrets of the service. tini is their process 1.
       containers:
         - name: service

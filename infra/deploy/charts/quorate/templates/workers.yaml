@@ -28,13 +28,15 @@ spec:
     metadata:
       labels:
         {{- include "quorate.labels" $named | nindent 8 }}
-      {{- with $values.podAnnotations }}
       annotations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- merge (dict "kubectl.kubernetes.io/default-container" "worker") $values.podAnnotations | toYaml | nindent 8 }}
     spec:
       {{- include "quorate.pod" (list . $values) | nindent 6 }}
       shareProcessNamespace: true # as `init: true` in Compose
+      {{- if not .Values.redis.url }}
+      initContainers:
+        {{- include "quorate.awaitValkey" (list . $image) | nindent 8 }}
+      {{- end }}
       containers:
         - name: worker
           {{- include "quorate.container" $image | nindent 10 }}
@@ -83,7 +85,6 @@ spec:
 
 {{- define "quorate.workerEnv" -}}
 {{ include "quorate.brokerEnv" . }}
-HOME: /tmp
 QUORATE_COMMANDS: {{ include "quorate.workerCommands" . | quote }}
 QUORATE_WORKER_KEY_FILE: /secrets/pool/key
 QUORATE_HEARTBEAT: /tmp/heartbeat
