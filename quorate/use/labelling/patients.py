@@ -19,12 +19,13 @@ from quorate.data.reading.patients import with_patients
 from quorate.data.reading.recipe import Recipe
 from quorate.discovery.propose.fields import ColumnField
 from quorate.discovery.propose.files import Files
-from quorate.discovery.propose.groups import with_named_groups
+from quorate.discovery.propose.groups import FEWEST, count_groups, with_named_groups
 from quorate.discovery.propose.layout_roles import ANY_DEPTH
 from quorate.discovery.propose.roles import Roles
 from quorate.discovery.reading import Choices, Reading
 from quorate.infra.terminal.formatting import counted
 from quorate.schemas.advice import Flag, advise
+from quorate.schemas.validation_errors import shorten
 from quorate.use.labelling.listing import Listing
 
 _NAME_THEM = advise("name the patients with {}, for example", Flag("role", {"group": "name:1"}))
@@ -66,8 +67,8 @@ def find_patients(listing: Listing, roles: Sequence[str] | None, table: Path, gi
         found, origins = _like_the_table(listing, ids)
     keys = connected((own, name and f"\U0010ffff{name}") for own, name in zip(found, ids, strict=True))
     spelled = {keys[image]: cell for image, cell in given.items() if ids[image]}
-    origins = origins or [table.name]
-    return Patients(keys, [spelled.get(key, key) for key in keys], [*findings, *_summary(keys, origins)])
+    cells = [spelled.get(key, key) for key in keys]
+    return Patients(keys, cells, [*findings, *_summary(cells, origins or ["the table"])])
 
 
 def _discovered(listing: Listing, files: Files) -> tuple[Sequence[str], list[str], Sequence[Finding]]:
@@ -114,6 +115,9 @@ def _summary(keys: Sequence[str], origins: Sequence[str]) -> Iterator[Finding]:
         yield note("no patients", "no patients were found; if images belong together, " + _NAME_THEM)
         return
     count = len(set(keys) - {""})
-    yield note("patients", f"{counted(count, 'patient')} or other groups, by {' and '.join(origins)}")
+    example = shorten(next(filter(None, keys)))
+    yield note("patients", f"{counted(count, 'patient')} or other groups, by {' and '.join(origins)}, such as {example!r}")
+    if count_groups(keys) < FEWEST:
+        yield Finding("few groups", "so few patients give no useful test", "if they are wrong, " + _NAME_THEM)
     if alone := keys.count(""):
         yield Finding("no group", f"no patient is known for {counted(alone, 'image')}", _NAME_THEM)

@@ -1,0 +1,134 @@
+"""Other tools and Python programs label the batches of `quorate label`."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+import quorate
+from quorate.use.labelling.answers import read_answers, take
+from tests.support.labelling import CLASSES, answer, draw, names, opened, rows_of, truth
+from tests.support.site_federation import command
+
+ARCHIVE = Path("archive")
+TABLE = ARCHIVE / "labels.csv"
+BATCH = Path("batch.csv")
+
+
+@pytest.fixture(autouse=True)
+def _archive(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    draw(ARCHIVE, *names(40))
+
+
+def label(*words, code=0):
+    done = command("label", "archive", *words)
+    assert (done.exception.exit_code if isinstance(done.exception, quorate.QuorateError) else done.exit_code) == code
+    return str(done.exception) if code else done.output
+
+
+def handed_out():
+    label("--classes", "amber,blue", "--backbone", "tiny", "--batch", "10", "--next", "batch.csv")
+    return [row["path"] for row in rows_of(BATCH)]
+
+
+def fill(paths, *more):
+    BATCH.write_text("\n".join(["path,label", *(f"{path},{truth(path)}" for path in paths), *more]))
+
+
+def table_rows():
+    return sorted(tuple(row.values()) for row in rows_of(TABLE))
+
+
+def test_a_batch_goes_out_without_its_selection_and_comes_back_with_it():
+    paths = handed_out()
+    assert list(rows_of(BATCH)[0]) == ["path", "label"]
+    assert all(Path(path).is_file() for path in paths)
+    assert handed_out() == paths
+    fill(paths)
+    assert "--answers" in label("--next", "batch.csv", code=2)
+    label("--answers", "batch.csv", "--next", "batch.csv")
+    assert sorted(row["selection"] for row in rows_of(TABLE)) == ["active"] * 8 + ["random"] * 2
+    assert len({*paths, *(row["path"] for row in rows_of(BATCH))}) == 20
+
+
+FORMS = {
+    "excel.csv": lambda paths: "\r\n".join(
+        ["Batch 1", "Path;Label", *(f"{p};{truth(p).upper()} " for p in paths), ";"]
+    ),
+    "bare.txt": lambda paths: "\n".join(f"{truth(p)}\t{p.name}" for p in reversed(paths)),
+    "windows.csv": lambda paths: "\n".join(["file,what", *(f"D:\\archive\\{p.name},{truth(p)}" for p in paths)]),
+    "export.csv": lambda paths: "\n".join(
+        ["id,image,label,choice,selection"]
+        + [f"{n},/data/upload/1/0a1b2c3d-{p.name},,{truth(p)},random" for n, p in enumerate(paths)]
+    ),
+    "export.json": lambda paths: json.dumps([{"image": p.name, "choice": truth(p), "id": 1} for p in paths]),
+}
+
+
+@pytest.mark.parametrize("name", FORMS)
+def test_answers_in_another_form_give_the_same_table(name):
+    with opened(ARCHIVE) as session:
+        Path(name).write_text(FORMS[name]([session.path(image) for image in session.whole_batch()]))
+        answer(session, 10)
+        expected = table_rows()
+        while session.undo() is not None:
+            pass
+    with opened(ARCHIVE) as session:
+        assert take(session, read_answers(session, Path(name))).labelled == 10
+        assert take(session, read_answers(session, Path(name))).known == 10
+    assert table_rows() == expected
+
+
+@pytest.mark.parametrize(
+    ("row", "named"),
+    [
+        ("archive/blue39.png,green", "green"),
+        ("archive/blue39.png,amber|blue", "several labels"),
+        ("archive/absent.png,blue", "absent.png"),
+        ("{first},skip", "two different"),
+        ('"archive/blue39.png,blue', "quotation"),
+    ],
+)
+def test_a_partly_wrong_file_changes_nothing(row, named):
+    paths = handed_out()
+    fill(paths, row.format(first=paths[0]))
+    message = label("--answers", "batch.csv", code=2)
+    assert named in message
+    assert "row 12" in message
+    assert not TABLE.exists()
+
+
+def test_a_random_image_without_an_answer_comes_again_and_extra_rows_never_test():
+    with opened(ARCHIVE) as session:
+        answer(session, 10)
+        left_blank, skipped = (f"archive/{row['path']}" for row in rows_of(TABLE) if row["selection"] == "random")
+    TABLE.unlink()
+    paths = handed_out()
+    extra = next(f"archive/{name}" for name in names(40) if f"archive/{name}" not in paths)
+    fill([*(set(paths) - {left_blank, skipped}), extra], f"{left_blank},", f"{skipped},Skip")
+    label("--answers", "batch.csv", "--next", "batch.csv")
+    assert [(f"archive/{row['path']}", row["label"]) for row in rows_of(TABLE) if row["selection"] == "random"] == [
+        (skipped, "")
+    ]
+    assert len(rows_of(TABLE)) == len(rows_of(BATCH)) == 10
+    assert left_blank in [row["path"] for row in rows_of(BATCH)]
+
+
+def test_a_batch_replaces_neither_the_table_nor_another_file():
+    Path("notes.csv").write_text("day,remark\nMonday,rain\n")
+    for file in ("notes.csv", "archive/labels.csv"):
+        assert file in label("--classes", "amber,blue", "--backbone", "tiny", "--next", file, code=2)
+    assert "rain" in Path("notes.csv").read_text()
+
+
+def test_one_python_call_takes_answers_and_returns_the_next_images():
+    first = quorate.next_images(ARCHIVE, CLASSES, count=20, backbone="tiny")
+    answers = {path: truth(path) for path in first} | {first[0]: None}
+    with pytest.raises(quorate.DataError, match="green"):
+        quorate.next_images(ARCHIVE, answers=answers | {first[1]: "green"})
+    assert not TABLE.exists()
+    second = quorate.next_images(ARCHIVE, answers=answers)
+    assert {path.name for path in first + second} == set(names(40))
+    assert quorate.next_images("archive", answers={path.name: truth(path) for path in second}) == []
+    assert [row["path"] for row in rows_of(TABLE) if not row["label"]] == [first[0].name]

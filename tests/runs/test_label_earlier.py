@@ -1,0 +1,130 @@
+"""`quorate label` starts from the labels that exist, and does not damage them."""
+
+from pathlib import Path
+
+import pytest
+
+from quorate.discovery.reading import Choices
+from quorate.infra import settings
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.use.labelled.source import read_labelled
+from tests.support.labelling import answer, draw, names, opened, rows_of, truth
+
+ARCHIVE = Path("archive")
+TABLE = ARCHIVE / "labels.csv"
+FILES = names(40)
+
+
+@pytest.fixture(autouse=True)
+def _in_own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def write(name, header, rows, encoding="utf-8"):
+    (ARCHIVE / name).write_bytes("\r\n".join([header, *rows, ""]).encode(encoding))
+
+
+def as_init_reads():
+    images = read_labelled(ARCHIVE, Choices(), settings.read().cache).images
+    assert [images.classes[label] for label in images.labels] == list(map(truth, images.paths))
+    return images
+
+
+def test_the_users_own_table_keeps_its_form_and_a_copy():
+    draw(ARCHIVE, *FILES)
+    rows = [f"{name[:-4]};{truth(name)};1,5 cm é " for name in FILES[:10]]
+    write("labels.csv", "Visits of May\r\nImage;Diagnosis;Size", rows, "cp1252")
+    before = TABLE.read_bytes()
+    with opened(ARCHIVE, classes=("Amber", "Blue"), choices=Choices(encoding="cp1252")) as session:
+        assert session.classes == ("amber", "blue")
+        session.batch()
+        assert TABLE.read_bytes() == before
+        assert not {session.path(image).name for image in answer(session, 5)} & set(FILES[:10])
+    with opened(ARCHIVE, classes=()) as session:
+        answer(session, 5)
+    lines = TABLE.read_text("utf-8-sig").splitlines()
+    assert lines[:12] == ["Visits of May", "Image;Diagnosis;Size;selection", *(f"{row};" for row in rows)]
+    assert (ARCHIVE / "labels.csv.old").read_bytes() == before
+    assert len(as_init_reads()) == 20
+
+
+@pytest.mark.parametrize("name", ["labels.csv", "visits.csv"])
+def test_rows_without_a_label_are_open_and_give_their_owner_and_patient(name):
+    draw(ARCHIVE, *FILES)
+    rows = [f"{file},{truth(file) * (n < 12)},{'ab'[n // 4 % 2]},P{n // 4}" for n, file in enumerate(FILES)]
+    write(name, "file,diagnosis,hospital,patient", rows)
+    with opened(ARCHIVE, classes=()) as session:
+        assert (session.progress().labelled, session.progress().skipped) == (12, 0)
+        answer(session, 10)
+    with opened(ARCHIVE, classes=()) as session:
+        answer(session, 10)
+    images = as_init_reads()
+    assert len(rows_of(TABLE)) == 40
+    assert len(images) == 32
+    assert images.clients == tuple("ab"[FILES.index(path.name) // 4 % 2] for path in images.paths)
+    assert len(set(images.groups)) <= 10
+
+
+def test_a_new_row_gets_the_owner_of_its_folder_and_one_without_is_left_out():
+    files = [f"{'north' if n < 20 else 'south'}/{name}" for n, name in enumerate(FILES)]
+    draw(ARCHIVE, *files, "loose/blue.png")
+    write("labels.csv", "path,label,owner", [f"{file},{truth(file)},{file[0]}" for file in files[::3]])
+    with opened(ARCHIVE, size=40) as session:
+        assert any("loose/blue.png" in own.text for own in session.findings)
+        assert len(answer(session, 40)) == 26
+    assert all(row["owner"] == row["path"][0] for row in rows_of(TABLE))
+
+
+@pytest.mark.parametrize("classes", [("amber", "blue"), ()], ids=["named", "found"])
+@pytest.mark.parametrize("rest", ["", "unlabelled/"], ids=["loose", "in a folder"])
+def test_class_folders_beside_other_images_are_earlier_labels(classes, rest):
+    sorted_files = [f"{truth(name)}/{name}" for name in FILES[:12]]
+    draw(ARCHIVE, *sorted_files, *(rest + name for name in FILES[12:]))
+    with opened(ARCHIVE, classes=classes) as session:
+        answer(session, 10)
+    assert {row["path"] for row in rows_of(TABLE) if not row["selection"]} == set(sorted_files)
+    assert len(as_init_reads()) == 22
+
+
+def test_class_folders_keep_their_split():
+    parts = {name: "train" if n < 16 else "test" for n, name in enumerate(FILES[:24])}
+    draw(ARCHIVE, *(f"{part}/{truth(name)}/{name}" for name, part in parts.items()), *(f"new/{n}" for n in FILES[24:]))
+    with opened(ARCHIVE) as session:
+        answer(session, 10)
+    images = as_init_reads()
+    tested = {path.name for path, part in zip(images.paths, images.parts, strict=True) if part == "test"}
+    assert tested & parts.keys() == set(FILES[16:24])
+    assert len(images) == 34
+
+
+def test_other_folders_and_tables_give_no_labels():
+    draw(ARCHIVE, *(f"{'may' if n % 3 else 'june'}/{name}" for n, name in enumerate(FILES)))
+    write("visits.csv", "file,sex", [f"{name},{'fm'[n // 2 % 2]}" for n, name in enumerate(FILES)])
+    with opened(ARCHIVE) as session:
+        assert session.progress().labelled == 0
+
+
+@pytest.mark.parametrize("name", ["labels.csv", "other.csv"])
+@pytest.mark.parametrize(
+    ("header", "cells", "kind"),
+    [
+        ("path,caption", lambda n: f"a picture of {n} things on a table", "captions"),
+        ("path,labels", lambda n: ("amber|blue", "blue", "amber")[n % 3], "several labels"),
+        ("path,amber,blue", lambda n: ("1,1", "0,1", "1,0")[n % 3], "several labels"),
+    ],
+    ids=["captions", "lists", "columns"],
+)
+def test_captions_and_several_labels_are_refused(name, header, cells, kind):
+    draw(ARCHIVE, *FILES)
+    write(name, header, [f"{file},{cells(n)}" for n, file in enumerate(FILES[:30])])
+    with pytest.raises(DataError, match=kind), opened(ARCHIVE):
+        pass
+    with opened(ARCHIVE, to=Path("mine.csv"), choices=Choices(exclude=(name,))) as session:
+        assert session.progress().labelled == 0
+
+
+def test_a_label_that_the_named_classes_lack_is_refused():
+    draw(ARCHIVE, *FILES)
+    write("labels.csv", "path,label", [f"{name},{truth(name)}" for name in FILES[:10]])
+    with pytest.raises(ConfigError, match="blue"), opened(ARCHIVE, classes=("amber", "bleu")):
+        pass
