@@ -30,6 +30,7 @@ from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
 from quorate.schemas.site_records import SentRecord
 from tests.support.format_runs import printed, runs
 from tests.support.formats import assert_recorded, assert_written_by, read_records, shape_of, shape_of_model
+from tests.support.labelling import draw, names
 from tests.support.site_federation import TOY, Federation
 
 __all__ = ["runs"]
@@ -139,6 +140,17 @@ def test_a_search_keeps_its_keys_and_types() -> None:
 def header_of(table: str) -> str:
     assert table.startswith("\ufeff"), "Excel needs the byte order mark"
     return table[1:].splitlines()[0]
+
+
+def test_the_tables_of_labelling_keep_their_columns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    draw(Path("archive"), *names(8, "{patient}_{kind}{number}.png"))
+    printed("label archive --classes amber,blue --backbone tiny --role group=name:1 --next batch.csv")
+    header, first, *_ = Path("batch.csv").read_text().splitlines()
+    Path("batch.csv").write_text(f"{header}\n{first}blue\n")
+    printed("label archive --answers batch.csv")
+    assert_recorded("commands.txt", "label archive --next", [header])
+    assert_recorded("commands.txt", "label archive", Path("archive/labels.csv").read_text().splitlines()[:1])
 
 
 @pytest.mark.slow

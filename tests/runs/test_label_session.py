@@ -344,10 +344,18 @@ def test_three_commands_train_a_model_and_nothing_is_encoded_twice(monkeypatch):
         answer(session, 80)
         session.wait_for_accuracy()
         assert session.progress().accuracy.value > 0.9
-    monkeypatch.setattr(Features, "_encode", None)
+    encoded = []
+    encode = Features._encode
+
+    def noting(features, chunk, **more):
+        encoded.extend(path for path in chunk.fresh.values() if path.parent.name == ARCHIVE.name)
+        return encode(features, chunk, **more)
+
+    monkeypatch.setattr(Features, "_encode", noting)
     for line in ("init archive --backbone tiny", "run archive.yaml", "init archive --site", "check site.yaml"):
         done = command(*line.split())
         assert done.exit_code == 0, done.output or done.exception
+    assert encoded == []
     assert "labels.csv" in Path("archive.yaml").read_text()
     assert "labels.csv" in Path("site.yaml").read_text()
     with opened(ARCHIVE, backbone=None, model=Wanted("archive")) as session:

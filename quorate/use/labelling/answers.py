@@ -7,7 +7,7 @@ import os
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import islice
+from itertools import islice, takewhile
 from pathlib import Path
 
 from quorate.data.reading.cells import CHOICES, NO_LABEL
@@ -93,11 +93,10 @@ def read_answers(session: Session, file: Path, encoding: str | None = None) -> A
     def fit(row: Sequence[str]) -> int:
         return 1 + (len(row) > 1) if any(cells.candidates(cell) for cell in row if not cell.isdecimal()) else 0
 
-    table = open_table(file, fit, encoding)
-    rows = list(table.rows())
-    above = [row for number, row in rows if number < table.top]
+    rows = list(open_table(file, fit, encoding).rows())
+    above = list(takewhile(lambda row: not fit(row), (row for _, row in rows)))
     body = rows[len(above) :]
-    if not (body and fit(body[0][1])):
+    if not body:
         hint = "it needs a column with the paths or names of the images, and one with their labels"
         raise DataError(f"{file} names no image in {session.folder}", hint=hint)
     path = _path_column([row for _, row in islice(body, TOP)], cells)

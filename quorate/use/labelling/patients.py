@@ -116,7 +116,9 @@ def _summary(keys: Sequence[str], origins: Sequence[str]) -> Iterator[Finding]:
         return
     count = len(set(keys) - {""})
     example = shorten(next(filter(None, keys)))
-    yield note("patients", f"{counted(count, 'patient')} or other groups, by {' and '.join(origins)}, such as {example!r}")
+    yield note(
+        "patients", f"{counted(count, 'patient')} or other groups, by {' and '.join(origins)}, such as {example!r}"
+    )
     if count_groups(keys) < FEWEST:
         yield Finding("few groups", "so few patients give no useful test", "if they are wrong, " + _NAME_THEM)
     if alone := keys.count(""):
