@@ -9,7 +9,7 @@ import click
 
 from quorate.api.starting_message import print_starting
 from quorate.cli._reading_options import take_choices
-from quorate.cli.options import FILE
+from quorate.cli.options import FILE, promise
 from quorate.infra import logs, settings
 from quorate.infra.disk.file_status import exists
 from quorate.infra.terminal.formatting import counted, echo, listed, path_text, percent, plain
@@ -56,6 +56,7 @@ def label(
     has_page = not (next_file or answers)
     if not has_page and (port is not None or no_browser):
         raise ConfigError("--next and --answers open no page", hint="leave out --port and --no-browser")
+    promise(next_file)
     with ExitStack() as stack:
         if has_page:
             from quorate.use.labelling.server import page_socket, serve_page  # noqa: PLC0415
@@ -126,7 +127,7 @@ def _hand_out(session: "Session", file: Path) -> None:
 def _summary(session: "Session") -> Iterator[str]:
     progress = session.progress()
     yield from (f"warning: {text}" for text in progress.warnings)
-    if not exists(session.table):
+    if not (exists(session.table) and (progress.labelled or progress.skipped)):
         return
     counts = listed([f"{name} {count:,}" for name, count in progress.counts.items()], 12)
     skipped = f"; {progress.skipped:,} skipped" if progress.skipped else ""
@@ -145,7 +146,7 @@ def _say_next(session: "Session", folder: Path, handed_out: Path | None) -> None
         again = Command("label", folder, to, Flag("answers", handed_out), Flag("next", handed_out))
         _say(advise("next: fill in its column label, then {}", again))
         return
-    if session.progress().labelled:
+    if exists(session.table) and session.progress().labelled:
         _say(advise("to train: {}, then {}", *_commands(session, folder)))
 
 

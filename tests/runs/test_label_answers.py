@@ -96,7 +96,7 @@ def test_a_partly_wrong_file_changes_nothing(row, named):
     message = label("--answers", "batch.csv", code=2)
     assert named in message
     assert "row 12" in message
-    assert not TABLE.exists()
+    assert rows_of(TABLE) == []
 
 
 def test_a_random_image_without_an_answer_comes_again_and_extra_rows_never_test():
@@ -115,6 +115,15 @@ def test_a_random_image_without_an_answer_comes_again_and_extra_rows_never_test(
     assert left_blank in [row["path"] for row in rows_of(BATCH)]
 
 
+def test_a_filled_batch_inside_the_archive_is_not_taken_for_earlier_labels():
+    inside = ARCHIVE / "batch.csv"
+    done = command("label", "archive", "--classes", "amber,blue", "--backbone", "tiny", "--next", str(inside))
+    assert done.exit_code == 0
+    inside.write_text("\n".join(["path,label", *(f"{row['path']},{truth(row['path'])}" for row in rows_of(inside))]))
+    label("--answers", str(inside))
+    assert sorted(row["selection"] for row in rows_of(TABLE)) == ["active"] * 16 + ["random"] * 4
+
+
 def test_a_batch_replaces_neither_the_table_nor_another_file():
     Path("notes.csv").write_text("day,remark\nMonday,rain\n")
     for file in ("notes.csv", "archive/labels.csv"):
@@ -127,7 +136,7 @@ def test_one_python_call_takes_answers_and_returns_the_next_images():
     answers = {path: truth(path) for path in first} | {first[0]: None}
     with pytest.raises(quorate.DataError, match="green"):
         quorate.next_images(ARCHIVE, answers=answers | {first[1]: "green"})
-    assert not TABLE.exists()
+    assert rows_of(TABLE) == []
     second = quorate.next_images(ARCHIVE, answers=answers)
     assert {path.name for path in first + second} == set(names(40))
     assert quorate.next_images("archive", answers={path.name: truth(path) for path in second}) == []

@@ -97,6 +97,15 @@ def test_class_folders_keep_their_split():
     assert len(images) == 34
 
 
+def test_a_table_elsewhere_takes_over_how_the_images_were_chosen():
+    with opened(draw(ARCHIVE, *FILES)) as session:
+        session.answer(session.batch().open[0], None)
+        answer(session, 9)
+    with opened(ARCHIVE, to=ARCHIVE / "second.csv") as session:
+        answer(session, 1)
+    assert all(row in rows_of(ARCHIVE / "second.csv") for row in rows_of(TABLE))
+
+
 def test_other_folders_and_tables_give_no_labels():
     draw(ARCHIVE, *(f"{'may' if n % 3 else 'june'}/{name}" for n, name in enumerate(FILES)))
     write("visits.csv", "file,sex", [f"{name},{'fm'[n // 2 % 2]}" for n, name in enumerate(FILES)])
@@ -117,7 +126,7 @@ def test_other_folders_and_tables_give_no_labels():
 def test_captions_and_several_labels_are_refused(name, header, cells, kind):
     draw(ARCHIVE, *FILES)
     write(name, header, [f"{file},{cells(n)}" for n, file in enumerate(FILES[:30])])
-    with pytest.raises(DataError, match=kind), opened(ARCHIVE):
+    with pytest.raises(DataError, match=kind), opened(ARCHIVE, classes=("amber", "b") if "amber" in header else "ab"):
         pass
     with opened(ARCHIVE, to=Path("mine.csv"), choices=Choices(exclude=(name,))) as session:
         assert session.progress().labelled == 0

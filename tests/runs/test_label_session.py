@@ -181,7 +181,7 @@ def test_an_edit_is_kept_and_answers_that_a_spreadsheet_drops_come_back(archive)
 
 @pytest.mark.parametrize("damage", ['path,label,selection\n"amber0.png,amber,', "path,label\namber0.png,amber\n"])
 def test_a_broken_table_is_not_overwritten_and_the_answers_wait(archive, damage):
-    with pytest.raises(StoreError, match=r"labels\.csv"), opened(archive) as session:  # noqa: PT012
+    with pytest.raises(StoreError, match=r"labels\.csv"), opened(archive) as session:
         answer(session, 2)
         whole = TABLE.read_text()
         TABLE.write_text(damage)
@@ -215,7 +215,7 @@ def test_an_answer_that_cannot_be_saved_changes_nothing(archive, monkeypatch):
 
     with opened(archive) as session:
         batch = session.batch()
-        with monkeypatch.context() as full, pytest.raises(StoreError, match="No space"):  # noqa: PT012
+        with monkeypatch.context() as full, pytest.raises(StoreError, match="No space"):
             full.setattr(os, "fsync", refuse)
             answer(session, 1)
         assert session.batch() == batch

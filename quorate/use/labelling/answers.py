@@ -29,6 +29,7 @@ from quorate.use.labelling.table import Text
 SKIP = "skip"
 """The label that skips an image, unless a class has this name. An empty cell is no answer."""
 
+_HEADER = ("path", "label")
 _UNCHANGED = "nothing was taken"
 
 Answers = dict[int, str | None]
@@ -67,7 +68,7 @@ def check_target(session: Session, file: Path, encoding: str | None) -> None:
         raise ConfigError(f"{file} cannot take the batch", hint="name another CSV file, such as batch.csv")
     if not is_dir(file.absolute().parent):
         raise ConfigError(f"there is no folder {file.parent}", hint="create it, or name another file")
-    if not exists(file):
+    if not exists(file) or _is_empty_batch(file):
         return
     try:
         answers = read_answers(session, file, encoding)
@@ -78,10 +79,15 @@ def check_target(session: Session, file: Path, encoding: str | None) -> None:
         raise ConfigError(f"{file} has {counted(len(new), 'answer')} that the table lacks", hint=hint)
 
 
+def _is_empty_batch(file: Path) -> bool:
+    empty = Text([_HEADER]).encoded()
+    return file.stat().st_size <= len(empty) and file.read_bytes() in (b"", empty)
+
+
 def write_batch(session: Session, images: Sequence[int], file: Path) -> None:
     """Write the columns `path` and `label`. The paths start at the file's folder. Raises ConfigError."""
     cells = PathCells(session.listing, file.absolute().parent)
-    rows = [("path", "label"), *((cells.cell(image), "") for image in images)]
+    rows = [_HEADER, *((cells.cell(image), "") for image in images)]
     with os_errors(ConfigError, f"cannot write {file}"):
         write_whole(file, Text(rows).encoded())
 

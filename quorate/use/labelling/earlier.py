@@ -1,16 +1,18 @@
 """Finds the labels that an archive has before its table exists: in another table, or in class folders.
 
-They are copied into the new table with their owners, groups and split. Their own files stay as they are.
+They are copied into the new table with their owners, groups, split and selection. Their own files stay as they are.
 """
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.data.reading.fields import MAIN
+from quorate.data.reading.fields import MAIN, Column
 from quorate.data.reading.layouts import match_layout
 from quorate.data.reading.part_names import part_named
 from quorate.data.reading.rows import ImageRows
+from quorate.data.reading.tables import plain
+from quorate.data.selection import SELECTION_COLUMN
 from quorate.discovery.propose.captions import readings_beside
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.folders import folder_readings
@@ -24,7 +26,7 @@ from quorate.use.labelling.listing import Listing
 from quorate.use.labelling.table import ROLES, other_kind
 
 Rows = dict[int, dict[str, str]]
-"""For some images, their values by role: `label`, and those of ROLES."""
+"""For some images, their values by role: `label`, `selection`, and those of ROLES."""
 
 
 def earlier_rows(listing: Listing, choices: Choices, classes: Sequence[str], cache: Path) -> tuple[Rows, str]:
@@ -52,7 +54,7 @@ def _is_meant(reading: Reading, classes: Sequence[str]) -> bool:
     """Whether a table has labels, and not only facts such as the sex or remarks."""
     if reading.recipe.target == "caption":
         return reading.score > LAST_RESORT
-    if reading.score > 0:
+    if reading.score > 0 or (reading.recipe.target == "labels" and not reading.recipe.flags):
         return True
     if not classes:
         return reading.score > LAST_RESORT
@@ -71,6 +73,8 @@ def _of_reading(listing: Listing, reading: Reading) -> tuple[Rows, str]:
     found = ImageRows(recipe)
     root = found.fields.index.root
     columns = {role: found.fields.of(recipe.roles[role][0]) for role in ROLES if role in recipe.roles}
+    if found.main and SELECTION_COLUMN in map(plain, found.main.header):
+        columns[SELECTION_COLUMN] = found.fields.of(Column(MAIN, SELECTION_COLUMN))
     rows = Rows()
     for place, row in enumerate(found.all):
         path = root / row.path

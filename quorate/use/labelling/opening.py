@@ -163,7 +163,7 @@ class _Opening:
         yield from (*self._table.findings(), *self._new_rows.findings())
         name = self._table.file.name
         if earlier := sum(not entry.selection for entry in entries.values()):
-            copied = "" if self._stamp else f", and are copied into {name} with the first answer"
+            copied = "" if self._stamp else f", and are copied into {name}"
             yield note("earlier", f"{counted(earlier, 'earlier label')} in {self._source} keep their role{copied}")
         if self._stamp and self._table.is_adopted:
             yield note("adopted", f"{name} gets your answers and the column selection; a copy stays as {name}.old")

@@ -55,6 +55,7 @@ class SavedLabels:
         self._lock = threading.RLock()
         self._writing = threading.Lock()
         self._wake = threading.Event()
+        self._is_wanted = False
         self._is_closed = False
         self._writer = threading.Thread(target=self._keep_writing, daemon=True)
 
@@ -104,6 +105,11 @@ class SavedLabels:
         else:
             self._wake.set()
 
+    def create(self) -> None:
+        """Write the table if it has no file yet. Without it, a filled batch could pass for earlier labels."""
+        self._is_wanted = True
+        self.write()
+
     def write(self) -> None:
         """Take over the user's changes, and write the answers into the table. A failure becomes a warning."""
         with self._writing:
@@ -132,7 +138,7 @@ class SavedLabels:
         if (stamp := stamp_of(self.file)) != self._stamp:
             self._read_again(stamp)
         with self._lock:
-            if not self._pending:
+            if not self._pending and (self._stamp or not self._is_wanted):
                 return True
             text = self._table.text()
             written = dict(self._pending)

@@ -153,6 +153,7 @@ class Session:
             if self._current().answers:
                 self._plan = Plan()
         batch = self._open_batch(None)
+        self._labels.create()
         return batch.images if batch else ()
 
     def answer(self, image: int, label: str | None) -> None:
