@@ -120,7 +120,8 @@ def _hand_out(session: "Session", file: Path) -> None:
         progress = session.progress()
         session.wait_for_accuracy()
     write_batch(session, images, file)
-    part = f", chosen among the {progress.encoded:,} that are encoded so far" if progress.is_encoding and images else ""
+    is_partial = progress.is_encoding and progress.encoded
+    part = f", chosen among the {progress.encoded:,} that are encoded so far" if is_partial else ""
     _say(f"wrote {path_text(file)}: {counted(len(images), 'image')}{part}")
 
 

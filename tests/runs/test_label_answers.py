@@ -124,6 +124,12 @@ def test_a_filled_batch_inside_the_archive_is_not_taken_for_earlier_labels():
     assert sorted(row["selection"] for row in rows_of(TABLE)) == ["active"] * 16 + ["random"] * 4
 
 
+def test_another_size_gives_a_new_batch():
+    handed_out()
+    label("--batch", "15", "--next", "batch.csv")
+    assert len(rows_of(BATCH)) == 15
+
+
 def test_a_batch_replaces_neither_the_table_nor_another_file():
     Path("notes.csv").write_text("day,remark\nMonday,rain\n")
     for file in ("notes.csv", "archive/labels.csv"):

@@ -118,9 +118,11 @@ class _Opening:
         findings = list(self._findings(entries))
         findings += [Finding("model", text) for text in joint.notes(encoder.features)] if joint else []
         record = self._record.model_copy(update={"classes": classes})
-        return Session(
-            self._listing, labels, self._journal, record, learner, unusable=self._new_rows.unusable, findings=findings
-        )
+        unusable = self._new_rows.unusable
+        session = Session(self._listing, labels, self._journal, record, learner, unusable=unusable, findings=findings)
+        if (record.size, record.model) != (self._last.size, self._last.model):
+            session.choose_anew()
+        return session
 
     def _read(self, file: Path) -> tuple[LabelTable, Patients, str]:
         table = LabelTable.read(file, self._listing)
@@ -175,7 +177,7 @@ class _Opening:
 
 
 def _with_options(last: Record, options: Options) -> Record:
-    """The record with the options that are named now. Another size ends its batch."""
+    """The record with the options that are named now."""
     choices = options.choices
     named = {
         "backbone": options.backbone or last.backbone,
@@ -184,5 +186,6 @@ def _with_options(last: Record, options: Options) -> Record:
         "columns": dict(choices.columns) or last.columns,
         "encoding": choices.encoding or last.encoding,
         "size": options.size or last.size or SIZE,
+        "model": options.model.run if options.model else last.model,
     }
-    return last.model_copy(update=named | ({} if named["size"] == last.size else {"images": ()}))
+    return last.model_copy(update=named)

@@ -28,7 +28,7 @@ _ELSEWHERE = advise("if the archive is read-only, keep the table elsewhere with 
 class Record(Frozen):
     """The options of the last session, and its batch by the names of the images.
 
-    size: of that batch, as it was asked for. answers_before: in the table when it was made. answers: at the end.
+    size, model: with which that batch was chosen. answers_before: in the table when it was made. answers: at the end.
     """
 
     model_config = ConfigDict(extra="ignore")
@@ -42,6 +42,7 @@ class Record(Frozen):
     images: tuple[str, ...] = ()
     turns: tuple[str, ...] = ()
     size: int = 0
+    model: str | None = None
     answers_before: int = 0
     answers: int = 0
 

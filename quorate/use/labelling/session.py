@@ -108,6 +108,7 @@ class Session:
         self._accuracy: Estimate | None = None
         self._random = _random_counts(labels.entries())
         self._plan = self._recorded_plan()
+        self._is_outdated = False
 
     @property
     def backbone(self) -> Backbone:
@@ -149,12 +150,15 @@ class Session:
 
     def whole_batch(self) -> tuple[int, ...]:
         """Return a batch without any answer, for another tool. It stays the same until one of its images has one."""
-        with self._lock:
-            if self._current().answers:
-                self._plan = Plan()
+        if self._current().answers:
+            self.choose_anew()
         batch = self._open_batch(None)
         self._labels.create()
         return batch.images if batch else ()
+
+    def choose_anew(self) -> None:
+        """Replace the current batch when one is next asked for. Until then, answers for it still count as its own."""
+        self._is_outdated = True
 
     def answer(self, image: int, label: str | None) -> None:
         """Save the class of an image of the batch; None skips it. Raises ConfigError, StoreError."""
@@ -228,7 +232,7 @@ class Session:
 
     def _open_batch(self, timeout_s: float | None) -> Batch | None:
         with self._choosing:
-            while not self._current().open:
+            while self._is_outdated or not self._current().open:
                 steps = len(self._steps)
                 entries = self._labels.entries()
                 if not (plan := self._next_plan(entries, timeout_s)):
@@ -236,6 +240,7 @@ class Session:
                 with self._lock:
                     if len(self._steps) >= steps:  # else an answer was taken back meanwhile
                         self._keep(plan, entries)
+                        self._is_outdated = False
                         break
             return self._current()
 
