@@ -46,7 +46,7 @@ def logits(
     start = kind.priors[place] * prior
     (w,), _ = _solve(kind.rows, start[None], kind.penalties[place][None], y, torch.ones(1, 1, len(y)))
     weight = kind.axes @ w[:, :-1].T
-    learned = others[:, : len(weight)] @ weight - kind.centre @ weight + w[:, -1]
+    learned: torch.Tensor = others[:, : len(weight)] @ weight - kind.centre @ weight + w[:, -1]
     return learned + kind.priors[place] * _prior(others, zero_shot, kind).T
 
 

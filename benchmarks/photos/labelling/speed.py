@@ -46,14 +46,14 @@ def _made_up(images: int) -> tuple[HalfFeatures, torch.Tensor]:
     directions = torch.randn(FACTORS, sum(WIDTHS)) / FACTORS**0.5
     noise = 3 + 0.5 * torch.randn(1000, sum(WIDTHS))
     stored = torch.empty(images, sum(WIDTHS), dtype=torch.float16)
-    for rows, some in zip(stored.split(len(noise)), factors.split(len(noise)), strict=True):
+    for rows, some in zip(torch.split(stored, len(noise)), torch.split(factors, len(noise)), strict=True):
         rows.copy_(some @ directions + noise[: len(some)].roll(int(torch.randint(sum(WIDTHS), ())), dims=1))
     return HalfFeatures(stored, torch.arange(images), WIDTHS), truth
 
 
 def _probabilities(features: HalfFeatures, head: Head, images: torch.Tensor) -> torch.Tensor:
     """The work of a model of `logistic` with inner blocks."""
-    return torch.cat([head(UnitParts(WIDTHS)(features[some])) for some in images.split(BLOCK)]).softmax(dim=1)
+    return torch.cat([head(UnitParts(WIDTHS)(features[some])) for some in torch.split(images, BLOCK)]).softmax(dim=1)
 
 
 def _timed(work: Callable[[Archive], object], archive: Archive) -> str:

@@ -37,7 +37,7 @@ def batch_size(photos: Photos) -> int:
 
 def stages(photos: Photos, draw: Draw, way: str, seed: int) -> Iterator[Stage]:
     """Yield the stage after each of the scored turns."""
-    archives = [draw.pool[photos.owners[draw.pool] == owner] for owner in photos.owners.unique()]
+    archives = [draw.pool[photos.owners[draw.pool] == owner] for owner in torch.unique(photos.owners)]
     experts = [Expert(archive_of(photos, images), seed) for images in archives]
     probabilities = None
     for turn in range(1, SCORED[-1] + 1):
@@ -60,7 +60,7 @@ def archive_of(photos: Photos, images: torch.Tensor) -> Archive:
 
 def balanced_accuracy(logits: torch.Tensor, y: torch.Tensor) -> float:
     is_right = logits.argmax(dim=1) == y
-    return fmean(float(is_right[y == label].float().mean()) for label in y.unique())
+    return fmean(float(is_right[y == label].float().mean()) for label in torch.unique(y))
 
 
 def _trained(photos: Photos, archives: list[torch.Tensor], experts: list[Expert]) -> Stage:

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from functools import cached_property
+from typing import cast
 
 import torch
 
@@ -45,5 +46,5 @@ class Archive:
 
     def fit(self, images: torch.Tensor) -> Head:
         """Return the owner's own model of at least one labelled image, with its default settings."""
-        train = Examples(select(self.features, images), self.labels[images])
+        train = Examples(select(cast(torch.Tensor, self.features), images), self.labels[images])
         return fit_alone(train, train.select(images[:0]), self.zero_shot).head

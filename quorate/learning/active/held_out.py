@@ -44,7 +44,7 @@ def held_out(archive: Archive, may_test: torch.Tensor) -> Tested:
     folds = units % _fold_count(len(tested), len(labelled))
     is_right = torch.zeros(len(tested), dtype=torch.bool)
     is_tested = torch.zeros(len(tested), dtype=torch.bool)
-    for fold in folds.unique():
+    for fold in torch.unique(folds):
         is_in = folds == fold
         if len(train := labelled[~is_related[is_in].any(dim=0)]):
             answers = archive.fit(train)(archive.features[tested[is_in]]).argmax(dim=1)
@@ -72,5 +72,5 @@ def _components(is_related: torch.Tensor) -> torch.Tensor:
     units = torch.arange(len(is_related))
     while not units.equal(lowest := torch.where(is_related, units, len(units)).amin(dim=1)):
         units = lowest[lowest]
-    numbers: torch.Tensor = units.unique(return_inverse=True)[1]
+    numbers: torch.Tensor = torch.unique(units, return_inverse=True)[1]
     return numbers
