@@ -133,7 +133,7 @@ def _summary(session: "Session") -> Iterator[str]:
     counts = listed([f"{name} {count:,}" for name, count in progress.counts.items()], 12)
     skipped = f"; {progress.skipped:,} skipped" if progress.skipped else ""
     yield f"{path_text(session.table)} has {counted(progress.labelled, 'label')} ({counts}){skipped}"
-    yield f"{progress.random:,} of the labels are for random images; {progress.random_skipped:,} of those were skipped"
+    yield f"random images: {progress.random:,} labelled, {progress.random_skipped:,} skipped"
     if found := progress.accuracy:
         interval = f"{percent(found.low, '')} to {percent(found.high)}"
         yield f"accuracy after the last whole batch: {percent(found.value)} (95 % interval: {interval})"

@@ -52,6 +52,11 @@ def test_a_batch_goes_out_without_its_selection_and_comes_back_with_it():
     assert len({*paths, *(row["path"] for row in rows_of(BATCH))}) == 20
 
 
+def label_studio_task(path):
+    result = {"type": "choices", "from_name": "choice", "value": {"choices": [truth(path)]}}
+    return {"id": 1, "annotations": [{"result": [result]}], "data": {"image": f"/data/local-files/?d=a/{path.name}"}}
+
+
 FORMS = {
     "excel.csv": lambda paths: "\r\n".join(
         ["Batch 1", "Path;Label", *(f"{p};{truth(p).upper()} " for p in paths), ";"]
@@ -62,7 +67,7 @@ FORMS = {
         ["id,image,label,choice,selection"]
         + [f"{n},/data/upload/1/0a1b2c3d-{p.name},,{truth(p)},random" for n, p in enumerate(paths)]
     ),
-    "export.json": lambda paths: json.dumps([{"image": p.name, "choice": truth(p), "id": 1} for p in paths]),
+    "export.json": lambda paths: json.dumps(list(map(label_studio_task, paths))),
 }
 
 

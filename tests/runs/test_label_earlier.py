@@ -106,6 +106,21 @@ def test_a_table_elsewhere_takes_over_how_the_images_were_chosen():
     assert all(row in rows_of(ARCHIVE / "second.csv") for row in rows_of(TABLE))
 
 
+def test_a_table_with_only_a_header_is_filled():
+    draw(ARCHIVE, *FILES)
+    write("labels.csv", "path,label", [])
+    with opened(ARCHIVE) as session:
+        answer(session, 3)
+    assert len(rows_of(TABLE)) == 3
+
+
+def test_a_table_that_cannot_be_read_gets_a_warning():
+    draw(ARCHIVE, *FILES)
+    write("notes.csv", "day,remark", ["1,gr\u00f6\u00dfer"], "cp1252")
+    with opened(ARCHIVE) as session:
+        assert any("notes.csv" in own.text for own in session.findings if own.level == "warning")
+
+
 def test_other_folders_and_tables_give_no_labels():
     draw(ARCHIVE, *(f"{'may' if n % 3 else 'june'}/{name}" for n, name in enumerate(FILES)))
     write("visits.csv", "file,sex", [f"{name},{'fm'[n // 2 % 2]}" for n, name in enumerate(FILES)])

@@ -17,6 +17,7 @@ from quorate.infra.disk.file_status import exists, is_dir, resolve
 from quorate.infra.disk.files import os_errors, write_whole
 from quorate.infra.formats.tables import TOP, open_table
 from quorate.infra.terminal.formatting import counted, listed
+from quorate.pixels.decoding import SUFFIXES
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.names import normalise_name, reading
@@ -157,7 +158,7 @@ def _path_column(rows: Sequence[Sequence[str]], cells: PathCells) -> int:
 def _header(above: Sequence[list[str]], path: int) -> tuple[list[str], Sequence[list[str]]]:
     """The titles among the rows above the first image, and the rows below them, which name files that are missing."""
     for place in reversed(range(len(above))):
-        if not os.path.splitext(_cell(above[place], path))[1]:
+        if os.path.splitext(_cell(above[place], path))[1].lower() not in SUFFIXES:
             return above[place], above[place + 1 :]
     return [], above
 

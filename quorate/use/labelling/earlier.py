@@ -20,7 +20,6 @@ from quorate.discovery.propose.search import _UNLABELLED, readings_of
 from quorate.discovery.propose.tables import LAST_RESORT
 from quorate.discovery.reading import Choices, Reading
 from quorate.schemas.advice import Flag, advise
-from quorate.schemas.errors import DataError
 from quorate.use.labelled.source import model_names
 from quorate.use.labelling.listing import Listing
 from quorate.use.labelling.table import ROLES, other_kind
@@ -40,9 +39,6 @@ def earlier_rows(listing: Listing, choices: Choices, classes: Sequence[str], cac
     for reading in sorted((files.tables.reading(*own) for own in files.families), key=lambda own: -own.score):
         if _is_meant(reading, classes):
             return _of_reading(listing, reading)
-    if files.tables.problems:
-        problem = files.tables.problems[0]
-        raise DataError(problem.message, hint=problem.hint or "mend it, or leave it out with " + Flag("exclude"))
     if rows := _of_folders(listing, classes):
         return rows, "the class folders"
     for reading in readings_beside(files):

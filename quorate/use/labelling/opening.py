@@ -12,6 +12,7 @@ from quorate.data.encoding.features import Features
 from quorate.data.findings import Finding, note
 from quorate.data.images import without_garbage_collection
 from quorate.data.path_list import PathList
+from quorate.discovery.propose.search import MOST_OTHERS
 from quorate.discovery.reading import Choices
 from quorate.infra.disk.file_status import is_dir
 from quorate.infra.terminal.formatting import counted
@@ -165,8 +166,10 @@ class _Opening:
         yield from (*self._table.findings(), *self._new_rows.findings())
         name = self._table.file.name
         if earlier := sum(not entry.selection for entry in entries.values()):
-            copied = "" if self._stamp else f", and are copied into {name}"
-            yield note("earlier", f"{counted(earlier, 'earlier label')} in {self._source} keep their role{copied}")
+            copied = "" if self._stamp else f", to be copied into {name}"
+            yield note("earlier", f"{counted(earlier, 'earlier label')} in {self._source}{copied}")
+        for problem in () if self._stamp else self._listing.files.tables.problems[:MOST_OTHERS]:
+            yield Finding("broken table", "if this table has labels, mend it first: " + problem.message, problem.hint)
         if self._stamp and self._table.is_adopted:
             yield note("adopted", f"{name} gets your answers and the column selection; a copy stays as {name}.old")
         if (lost := self._last.answers - count_answers(entries)) > 0:

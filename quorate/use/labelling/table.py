@@ -96,7 +96,8 @@ class LabelTable:
         encoding = listing.files.choices.encoding
         titles = {"path": "path", "label": "label"}
         table = _open(file, {**titles, SELECTION_COLUMN: SELECTION_COLUMN}, encoding)
-        if not {*titles, SELECTION_COLUMN} <= set(map(plain, _header(table))):
+        has_rows = any(table.rows(table.top + 1))
+        if not {*titles, *[SELECTION_COLUMN] * has_rows} <= set(map(plain, _header(table))):
             titles = _discovered_titles(file, listing, _header(table))
             table = _open(file, titles, encoding)
         text = Text(_verbatim(table), table.separator, *_style(table))
