@@ -7,6 +7,7 @@ import torch
 from sklearn.linear_model import LogisticRegression
 from torch.nn import functional
 
+from benchmarks.photos.labelling import pooled
 from quorate.compute.tensors import generator
 from quorate.learning.method import Client, Examples, added
 from quorate.learning.methods.logistic import Logistic, proximal_logits
@@ -99,6 +100,17 @@ def test_longer_steps_reach_the_same_head_sooner_if_the_penalty_is_weak(class_we
     solution = after(150, 1.0)
     assert distance(after(80, 3.0), solution) < 0.005
     assert distance(after(5, 3.0), solution) < 0.75 * distance(after(5, 1.0), solution)
+
+
+def test_it_ends_at_the_model_that_scores_the_benchmark_of_chosen_labels(monkeypatch):
+    train = drawn(60, 2)
+    test = drawn(200, 3)
+    federation = Federation(train, texts=CENTRES, val=rows(train, slice(0)), penalties=[0.03], priors=[0.5])
+    both_kinds = pooled._both_kinds
+    monkeypatch.setattr(pooled, "_both_kinds", lambda *arguments: both_kinds(*arguments)[1:])  # it has no inner blocks
+    x, others = (functional.normalize(part.x) for part in (train, test))
+    found = pooled.logits(x, train.y, torch.zeros(60, dtype=torch.bool), 50 * functional.normalize(CENTRES), others)
+    assert (found.softmax(dim=1) - federation.run(40)(test.x).softmax(dim=1)).abs().max() == pytest.approx(0, abs=0.03)
 
 
 def test_the_result_does_not_depend_on_who_owns_which_image():
