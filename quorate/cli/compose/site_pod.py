@@ -87,7 +87,7 @@ def may_lack_heartbeat() -> bool:
 @contextmanager
 def _only_pod() -> Iterator[None]:
     """Hold the folder's lock, which passes to `quorate join`. A pod can outlive its forced deletion."""
-    with LOCK.open("a") as file:
+    with LOCK.open("ab") as file:
         if not locked(file):
             print_note("another pod uses this claim and its ledger; waiting until that has ended")
             wait_for_lock(file.fileno())
