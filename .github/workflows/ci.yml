@@ -16,11 +16,12 @@ jobs:
       fail-fast: false
       matrix:
         python: ["3.11", "3.14"]
-        target: [check, test, test-slow, test-published, test-lowest, test-stack, test-faults, test-compose]
+        target: [check, test, test-slow, test-published, test-lowest, test-stack, test-faults, test-compose, test-charts]
         exclude:  # one version is enough for these
           - {python: "3.14", target: test-lowest}
           - {python: "3.14", target: test-faults}
           - {python: "3.14", target: test-compose}
+          - {python: "3.14", target: test-charts}
     env: {CI: "true", TORCH_BUILD: cuda}  # the build whose hashes are pinned
     steps:
       - uses: actions/checkout@v7
@@ -85,7 +86,21 @@ jobs:
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends prometheus faketime haproxy redis-server
       - run: make test-newest
 
-  cpu-build:  # what a user without a GPU gets; the only job that asks PyTorch's own index
+  kubernetes:  # both charts on a cluster of one node; the runner has kind, kubectl and helm
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    env: {CI: "true", TORCH_BUILD: cpu}  # the disk has no room for three copies of the CUDA build
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
+        with: {python-version: "3.11"}
+      - run: docker compose build
+      - run: kind create cluster --kubeconfig "$RUNNER_TEMP/kubeconfig" --wait 5m
+      - run: kind load docker-image quorate:local
+      - run: make test-kubernetes TEST_KUBECONFIG="$RUNNER_TEMP/kubeconfig"
+
+  cpu-build:  # what a user without a GPU gets; only this job and `kubernetes` ask PyTorch's own index
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
     timeout-minutes: 40

@@ -20,7 +20,7 @@ if [ "$1" = "$FAILS" ]; then seq 2000; echo "the cause"; exit 2; fi
 if [ "$1" = "$HANGS" ]; then exec sleep 3600; fi
 """
 FIRST = {"demo", "setup", "check", "test"}
-LATER = {"test-published", "test-slow", "test-stack", "test-faults", "test-lowest", "test-compose"}
+LATER = {"test-published", "test-slow", "test-stack", "test-faults", "test-lowest", "test-charts", "test-compose"}
 
 
 def run_ci(folder, fails="", hangs=""):

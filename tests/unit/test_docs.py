@@ -102,6 +102,7 @@ def test_a_page_of_the_guide_starts_with_a_command(page: Path) -> None:
 
 def test_every_page_that_a_message_or_a_comment_names_exists() -> None:
     patterns = ("compose*.yaml", "Makefile", ".env.example", "experiments/*", "infra/deploy/*.*", "requirements/*.py")
+    patterns += ("infra/deploy/charts/*/values.yaml",)
     files = [*sources.product_files().values(), *(file for pattern in patterns for file in ROOT.glob(pattern))]
     named = {found for file in files for found in re.findall(r"\b(docs/[\w/-]+\.md)#?([\w-]*)", file.read_text())}
     assert len(named) > 20
@@ -241,6 +242,8 @@ def test_every_setting_that_is_named_exists(page: Path) -> None:
 
 @pytest.mark.parametrize("page", PAGES, ids=IDS)
 def test_every_yaml_example_is_understood(page: Path) -> None:
+    if page.name == "kubernetes.md":
+        return  # it has the values of charts, which tests/kubernetes/test_chart_rules.py renders
     for block in blocks(page.read_text(), "yaml"):
         document = yaml.safe_load(block)
         if "method" in document:

@@ -1,0 +1,129 @@
+"""What the chart of a site renders and refuses. test_federation.py runs it."""
+
+import json
+
+import pytest
+import yaml
+
+from quorate.cli import _containers
+from quorate.cli.app import COMMANDS
+from quorate.cli.compose.site_pod import Pod
+from quorate.infra.terminal.host_commands import HostCommands
+from quorate.schemas.experiment import SiteData
+from quorate.schemas.policy import Policy
+from tests.kubernetes.cluster import CHARTS
+from tests.kubernetes.rendering import containers, of_kind, pods, variables
+
+pytestmark = pytest.mark.charts
+
+CHART = "quorate-site"
+SITE = {"images": {"existingClaim": "images"}, "policy": {}}
+HOSPITAL = yaml.safe_load((CHARTS / CHART / "ci/hospital-values.yaml").read_text())
+KEY_HOLDER = {"role": "key-holder"}
+
+
+def given_to_pod(objects) -> Pod:
+    (config,) = of_kind(objects, "ConfigMap")
+    return Pod.model_validate_json(config["data"]["values.json"])
+
+
+def claims(objects) -> dict[str, dict]:
+    (pod,) = pods(objects)
+    volumes = pod["spec"]["volumes"]
+    return {volume["name"]: volume["persistentVolumeClaim"] for volume in volumes if "persistentVolumeClaim" in volume}
+
+
+def test_the_pod_gets_the_policy_and_the_reading_of_the_values(helm):
+    pod = given_to_pod(helm.render(CHART, HOSPITAL))
+    assert pod.site == {"policy": HOSPITAL["policy"], "keep_days": 90}
+    assert (str(pod.reading.images), pod.reading.options) == ("/images/labels.csv", ("--role", "group=patient"))
+    assert pod.reading.source == "archive/studies/chest" and pod.enrolment
+
+
+def test_data_in_the_values_replace_the_reading(helm):
+    data = {"name": "folder", "params": {"root": "/images/$(HOME): {{ x }}"}}
+    pod = given_to_pod(helm.render(CHART, SITE | {"siteYaml": {"data": data}}))
+    assert (pod.site, pod.reading) == ({"data": data, "policy": {}}, None)
+
+
+def test_the_schema_knows_the_keys_of_site_yaml():
+    keys = json.loads((CHARTS / CHART / "values.schema.json").read_text())["properties"]
+    assert keys["policy"]["properties"].keys() == Policy.model_fields.keys()
+    assert keys["siteYaml"]["properties"].keys() == SiteData.model_fields.keys() - {"policy", "key_holder", "private"}
+
+
+def test_a_new_policy_replaces_the_pod(helm):
+    before, again, after = (pods(helm.render(CHART, SITE | {"policy": {"epsilon": value}})) for value in (8, 8, 3))
+    assert before == again != after
+
+
+@pytest.mark.parametrize("values", [HOSPITAL, KEY_HOLDER], ids=["site", "key holder"])
+def test_there_is_one_pod_without_a_port_and_it_may_lack_its_invitation(helm, values):
+    objects = helm.render(CHART, values)
+    (workload,) = of_kind(objects, "StatefulSet")
+    (pod,) = pods(objects)
+    (container,) = containers(pod)
+    (invitation,) = [volume for volume in pod["spec"]["volumes"] if volume["name"] == "invitation"]
+    assert workload["spec"]["replicas"] == 1 and invitation["secret"]["optional"]
+    assert "ports" not in container and not of_kind(objects, "Service")
+    steps = {container["command"][3], container["livenessProbe"]["exec"]["command"][-1].split()[-1]}
+    assert steps <= _containers.steps.commands.keys()
+
+
+def test_only_the_claim_of_the_site_itself_is_writable(helm):
+    assert claims(helm.render(CHART, HOSPITAL)) == {
+        "state": {"claimName": "demo-quorate-site-state"},
+        "images": {"claimName": "archive", "readOnly": True},
+        "weights": {"claimName": "models", "readOnly": True},
+    }
+    objects = helm.render(CHART, KEY_HOLDER | {"persistence": {"existingClaim": "mine"}})
+    assert claims(objects) == {"state": {"claimName": "mine"}} and not of_kind(objects, "PersistentVolumeClaim")
+
+
+def test_values_set_the_gpus_and_the_tolerations(helm):
+    (pod,) = pods(helm.render(CHART, HOSPITAL))
+    assert containers(pod)[0]["resources"]["limits"] == {"memory": "16Gi", "nvidia.com/gpu": 2}
+    assert pod["spec"]["tolerations"] == HOSPITAL["tolerations"]
+
+
+def test_the_network_policy_admits_nobody_and_limits_egress_only_with_rules(helm):
+    assert not of_kind(helm.render(CHART, SITE), "NetworkPolicy")
+    for values, types in (
+        (SITE | {"networkPolicy": {"enabled": True}}, ["Ingress"]),
+        (HOSPITAL, ["Ingress", "Egress"]),
+    ):
+        objects = helm.render(CHART, values)
+        (policy,) = of_kind(objects, "NetworkPolicy")
+        assert policy["spec"]["policyTypes"] == types and "ingress" not in policy["spec"]
+        assert policy["spec"]["podSelector"]["matchLabels"].items() <= pods(objects)[0]["metadata"]["labels"].items()
+
+
+def test_advice_runs_the_commands_of_the_site_in_its_pod_and_leaves_those_of_the_coordinator(helm):
+    (pod,) = pods(helm.render(CHART, SITE, "--namespace", "north"))
+    host = HostCommands.parse(variables(containers(pod)[0])["QUORATE_COMMANDS"], COMMANDS)
+    assert host.command("approve", ("jan",)) == "kubectl exec -it -n north demo-quorate-site-0 -- quorate approve jan"
+    assert host.command("ledger", ()) == "kubectl exec -n north demo-quorate-site-0 -- quorate ledger"
+    assert host.command("site invite", ("north",)) == "quorate site invite north"
+
+
+@pytest.mark.parametrize(
+    ("values", "named"),
+    [
+        ({"policy": {}}, "images.existingClaim"),
+        ({"images": SITE["images"]}, "`policy`"),
+        (SITE | {"policy": None}, "policy"),
+        (SITE | {"policy": {"mask": True}}, "mask"),
+        (SITE | {"policy": {"masks": "false"}}, "masks"),
+        (SITE | {"policy": {"epsilon": 0}}, "epsilon"),
+        (SITE | {"siteYaml": {"private": "/tmp"}}, "private"),
+        (SITE | {"siteYaml": {"policy": {}}}, "policy"),
+        (SITE | {"replicas": 2}, "replicas"),
+        (SITE | {"persistence": {"existingClaim": "images"}}, "persistence"),
+        (SITE | {"images": {"existingClaim": "images", "path": "../site"}}, "path"),
+        (HOSPITAL | {"siteYaml": {"data": {"name": "folder"}}}, "images.path"),
+        (KEY_HOLDER | {"images": SITE["images"]}, "images"),
+        (KEY_HOLDER | {"policy": {"masks": True}}, "policy"),
+    ],
+)
+def test_a_mistake_in_the_values_is_named(helm, values, named):
+    assert named in helm.refusal(CHART, values).partition("Error:")[2]
