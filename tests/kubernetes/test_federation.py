@@ -160,7 +160,8 @@ def upgraded_run(federation: Federation) -> int:
     assert not updates(north)
     federation.type(north, "quorate approve joint", stdin="y\n")
     east.execute(SITE, "sh", "-c", HOLD_AFTER_TWO_UPDATES)
-    sent, old_pods = len(updates(east)), pod_ids(everybody)
+    sent = len(updates(east))
+    old_pods = pod_ids(everybody)
     upgrade_all(federation)
     await_rollout(*everybody)
     assert pod_ids(everybody).isdisjoint(old_pods)
@@ -185,13 +186,14 @@ def test_a_masked_run_finishes_across_an_upgrade_of_every_pod(federation, upgrad
     assert json.loads(federation.quorate("audit", "joint", "--json"))["violations"] == []
     assert 2 <= upgraded_run < len(updates(federation.sites["east"]))
     for namespace in federation.sites.values():
-        (run,) = json.loads(namespace.execute(SITE, "quorate", "ledger", "--json"))
+        runs = json.loads(namespace.execute(SITE, "quorate", "ledger", "--json"))
+        (run,) = [run for run in runs if run["run"] == "joint"]
         assert run["masked"] == run["sent"]["update"] > upgraded_run
 
 
 def test_a_site_fetches_the_model(federation, upgraded_run):
     north = federation.sites["north"]
-    eventually(lambda: "finished" in north.execute(SITE, "quorate", "runs"), "north has the result")
+    eventually(lambda: '"state": "finished"' in log(north), "north has the result")
     federation.type(north, "quorate export joint")
     assert list(federation.folder.glob("exported/*.safetensors"))
 
@@ -264,7 +266,8 @@ def test_a_site_with_a_mistake_in_its_policy_stops_until_an_upgrade_mends_it(fed
 
 def test_sites_outlast_the_uninstallation_of_a_coordinator_that_keeps_its_runs_and_secrets(federation, upgraded_run):
     coordinator, south = federation.coordinator, federation.sites["south"]
-    kept, audit = kept_objects(coordinator), federation.quorate("audit", "joint", "--json")
+    kept = kept_objects(coordinator)
+    audit = federation.quorate("audit", "joint", "--json")
     coordinator.helm("uninstall", "quorate", "--wait")
     eventually(lambda: not coordinator.get("pods"), "the coordinator is gone")
     assert kept_objects(coordinator) == kept
@@ -284,14 +287,17 @@ def test_sites_outlast_the_uninstallation_of_a_coordinator_that_keeps_its_runs_a
 
 def test_a_site_keeps_its_credentials_ledger_and_cache_when_it_is_uninstalled(federation, upgraded_run):
     east = federation.sites["east"]
-    state = ("sh", "-c", f"sha256sum .quorate/credentials.yaml {LEDGER}; find cache -name '*.sqlite' | sort")
-    kept, before = kept_objects(east), east.execute(SITE, *state)
+    state = ("sh", "-c", "sha256sum .quorate/credentials.yaml; find cache -name '*.sqlite' | sort")
+    kept = kept_objects(east)
+    before = east.execute(SITE, *state)
+    ledger = east.execute(SITE, "cat", LEDGER)
     east.helm("uninstall", "quorate-site", "--wait")
     eventually(lambda: not pod(east), "east is gone")
     assert kept_objects(east) == kept
     federation.install("east")
     await_rollout(east)
     assert east.execute(SITE, *state) == before and ".sqlite" in before
+    assert east.execute(SITE, "cat", LEDGER).startswith(ledger), "each start adds a line"
 
 
 def kept_objects(namespace: Namespace) -> dict[str, object]:
@@ -303,6 +309,7 @@ def kept_objects(namespace: Namespace) -> dict[str, object]:
 
 def test_the_images_are_read_only_and_keep_their_owners_and_modes(federation, upgraded_run):
     for namespace in federation.sites.values():
-        assert namespace.execute(SITE, "sh", "-c", LISTING.format("/images")) == log(namespace, "fill")
+        digest = namespace.execute(SITE, "sh", "-c", LISTING.format("/images"))
+        assert digest.strip() == log(namespace, "fill").splitlines()[-1]
         written = namespace.execute(SITE, "sh", "-c", "touch /images/new /new 2>&1 || true")
         assert written.count("Read-only file system") == 2
