@@ -5,7 +5,7 @@ from tests.kubernetes.cluster import Namespace, eventually, image_values
 ARCHIVIST = 2000
 """The user and the group that own the images."""
 LISTING = "find {} -mindepth 1 -printf '%P %U %G %m %s %T@ %C@\\n' | sort | sha256sum"
-DRAW = "quorate data shapes /tmp/drawn --per-class 12 >/dev/null"
+DRAW = "quorate data shapes /tmp/drawn --per-class 12 >/dev/null 2>&1"
 
 
 def fill_claim(namespace: Namespace, script: str) -> None:
