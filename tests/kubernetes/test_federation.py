@@ -253,7 +253,8 @@ def test_a_site_takes_a_new_invitation(federation):
     await_rollout(south)
     assert south.execute(SITE, "sha256sum", ".quorate/credentials.yaml") != old
     federation.quorate("keys", "retire", "south")
-    south.execute(SITE, "quorate", "join", "--health")
+    health = ("kubectl", "--namespace", south.name, "exec", SITE, "--", "quorate", "join", "--health")
+    eventually(lambda: south.attempt(*health).returncode == 0, "south is online without its old key")
 
 
 def test_a_site_with_a_mistake_in_its_policy_stops_until_an_upgrade_mends_it(federation):
