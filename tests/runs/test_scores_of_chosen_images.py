@@ -10,6 +10,7 @@ from quorate.schemas.errors import DataError
 from quorate.schemas.messages import Description, Split
 from quorate.schemas.scores.untested import Gaps
 from quorate.workers.execution.description import _without_chosen
+from quorate.workers.scoring import alone
 from tests.support.chosen_images import NAMES, Row, batches, labelled
 from tests.support.objectives import command
 from tests.support.reading import read_table
@@ -70,6 +71,27 @@ def test_chosen_images_with_wrong_labels_appear_in_no_score(changes, tested):
     # With `test_share` all random images test, so nothing tunes the own model against the wrong labels.
     assert mean.alone == 1 or ("test_share" in changes["evaluate"] and mean.alone > 0.85)
     assert result.details.reliability is None or result.details.reliability.accuracy in (None, 1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("changes", "validating"),
+    [(FOLDS, {2, 3}), ({"method": "fedavg", "evaluate": {"test_share": 0.2}}, {0})],
+    ids=["folds", "no validation images"],
+)
+def test_an_own_model_learns_from_chosen_images_and_never_validates_on_them(changes, validating, monkeypatch):
+    """A baseline without them would flatter the joint model. Of an owner's 60 images, 12 are random and 12 held out."""
+    fit = alone.fit_alone
+    sizes = []
+
+    def counted(train, val, zero_shot, *, beside_val, **options):
+        sizes.append((len(val), len(train) + len(val) + len(beside_val)))
+        return fit(train, val, zero_shot, beside_val=beside_val, **options)
+
+    monkeypatch.setattr(alone, "fit_alone", counted)
+    two_owners()
+    run(**changes)
+    assert set(sizes) == {(count, 48) for count in validating}
 
 
 @pytest.mark.slow

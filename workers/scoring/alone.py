@@ -2,13 +2,15 @@
 
 import math
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 
 import torch
 from torch import nn
 from torch.nn import functional
 
 from quorate.compute.tensors import Tensors
+from quorate.data.train_test_split import Parts
 from quorate.learning.linear.own_model import Head, OwnModel, fit_alone, image_weights, indicators, known
 from quorate.learning.linear.personal_model import PersonalModel, adapt
 from quorate.learning.method import Examples
@@ -39,16 +41,23 @@ class Alone:
         """The own model of a turn. Without training images it has only those for validation, or is zero-shot."""
         parts = turn.parts
         if self.setting.experiment.may_lack_validation and not len(parts.val):  # an untuned baseline would be weak
-            parts = parts.with_turn(parts.train[units_in(self.joint.owner, parts.train).numpy() % 5 == 4], parts.test)
-        train, val = select(self.features, parts.train), select(self.features, parts.val)
+            parts = self._with_validation(parts)
+        train, val, beside = (select(self.features, part) for part in (parts.train, parts.val, parts.beside_val))
         zero_shot = _scores(self.setting.scale * self.setting.texts.cpu().T, train.y).T
+        fit = partial(fit_alone, balanced=balanced, until=self.until, beside_val=beside)
         if len(train):
-            sample = self.setting.experiment.evaluate.tuning_images
-            return fit_alone(train, val, zero_shot, balanced=balanced, until=self.until, sample=sample)
+            return fit(train, val, zero_shot, sample=self.setting.experiment.evaluate.tuning_images)
         width, length = self.features.x.shape[1], self.features.x[:1].norm() if self.setting.statistics else 1.0
         prior = Head(functional.pad(length * zero_shot, (0, width - self.setting.dim)), torch.zeros(len(zero_shot)))
-        head = fit_alone(val, train, zero_shot, balanced=balanced, until=self.until).head if len(val) else prior
+        head = fit(val, train, zero_shot).head if len(val) else prior
         return OwnModel(head, prior(val.x))
+
+    def _with_validation(self, parts: Parts) -> Parts:
+        """The split in which a fifth of the training images validates, except those that may only train."""
+        owner = self.joint.owner
+        fifth = parts.train[units_in(owner, parts.train).numpy() % 5 == 4]
+        turn = replace(parts.with_turn(fifth, parts.test), beside_val=parts.beside_val)
+        return turn.scoring_only(owner.images.may_test)
 
     def personal(self, turn: Turn, own: OwnModel, *, balanced: bool, cached: bool) -> Tensors:
         """The personal model of a turn. cached: the joint model takes features as its input."""
