@@ -62,8 +62,8 @@ def text(table: results.Table) -> str:
         own, joint = ([curves_of(table, column, way) for column in columns] for way in (trial.OWN, trial.JOINT))
         for column, *both in zip(columns, own, joint, strict=True):
             at_random = [f"{both[0].labels[-1]:.0f}", f"{100 * both[0].random[:, -1].mean():.1f}"]
-            rows.append([column, *at_random, *map(_gain, both), *(_share([curves]) for curves in both)])
-        rows.append(["**mean**", "", "", "", "", f"**{_share(own)}**", f"**{_share(joint)}**"])
+            rows.append([column, *at_random, *_cells([both[0]], [both[1]])])
+        rows.append(["**mean**", "", "", *(f"**{cell}**" for cell in _cells(own, joint))])
     heads = ["set", "labels", "random", "gain: own", "gain: joint", "share: own", "share: joint"]
     return f"{markdown.table(heads, rows)}\n{markdown.stamp(table.where)}"
 
@@ -77,8 +77,14 @@ def curves_of(table: results.Table, column: str, way: str) -> Curves:
     return Curves(labels, *(np.array([list(curve.values()) for curve in curves]) for curves in (random, chosen)))
 
 
-def _gain(curves: Curves) -> str:
-    gain = mean_interval((100 * (curves.chosen[:, -1] - curves.random[:, -1])).tolist())
+def _cells(own: list[Curves], joint: list[Curves]) -> list[str]:
+    return [_gain(own), _gain(joint), _share(own), _share(joint)]
+
+
+def _gain(some: list[Curves]) -> str:
+    """The mean gain of some sets with all their labels, in points, and its 95 % interval over the seeds."""
+    of_seeds = np.mean([curves.chosen[:, -1] - curves.random[:, -1] for curves in some], axis=0)
+    gain = mean_interval((100 * of_seeds).tolist())
     return f"{gain.mean:+.1f} ± {(gain.high or 0) - gain.mean:.1f}"
 
 
