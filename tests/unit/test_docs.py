@@ -140,7 +140,8 @@ def test_the_readme_stays_short() -> None:
     text = read("README.md")
     results, limits = (text.split(f"\n## {title}\n")[1].split("\n## ")[0] for title in ("Results", "Limits"))
     assert len(text.split()) <= 800
-    assert text.count("](") <= 35 and text.count("![") == 1
+    assert text.count("](") <= len(GUIDE) + 9, "it has a link to each page of the guide, and few others"
+    assert text.count("![") == 1
     assert results.count("\n- ") <= 4 and limits.count("\n- ") <= 5
 
 
