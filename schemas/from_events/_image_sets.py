@@ -61,7 +61,10 @@ class ImageSet:
 
     def has_other_data(self, other: Self) -> bool:
         """Whether the runs are known to have had different images, however they split them."""
-        may_vary = self.seed != other.seed and (self.count_depends_on_seed or other.count_depends_on_seed)
+        # The counts lack the chosen images that stay out of training, and the seed decides how many these are.
+        has_same_digest = bool(self.digest) and self.digest == other.digest
+        depends_on_seed = self.count_depends_on_seed or other.count_depends_on_seed or has_same_digest
+        may_vary = self.seed != other.seed and depends_on_seed
         return _differ(self.digest, other.digest) or (self.count != other.count and not may_vary)
 
     def has_other_test(self, other: Self) -> bool:

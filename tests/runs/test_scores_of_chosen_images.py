@@ -144,6 +144,15 @@ def test_owners_with_no_or_few_random_images_train_and_the_report_says_why_they_
     assert "south" not in report.cross_validated and not report.left_out
 
 
+@pytest.mark.slow
+def test_compare_sums_up_seeds_that_keep_other_numbers_of_chosen_images_out_of_training():
+    rows = batches(60, patients=23)
+    two_owners(rows, [row._replace(group=f"s{row.group}") for row in rows], "path,label,group,selection")
+    results = [run(f"r{seed}", method="fedavg", seed=seed) for seed in range(3)]
+    comparison = quorate.compare(results)
+    assert len(comparison.groups) == 1 and not any("other data" in note for note in comparison.notes)
+
+
 def at_sites(root, south, **changes):
     for site, rows in (("north", with_wrong_labels()), ("south", south)):
         labelled(root / site / "images", rows)
