@@ -342,7 +342,8 @@ DISCLOSURES = (
         is_allowed=lambda policy: policy.inner_blocks,
     ),
     Disclosure(
-        "sums for each fifth of the images, test images included, and how many images and folds these are",
+        "sums for each fifth of the images, test images included, how many images and folds these are, and how many "
+        "of the images a model chose for labelling",
         {"Split": "cross_validated empty_folds unscored"},
         kind=Kind.FOLDS,
         when="with `use_all_labels`, and never with `privacy`, a `min_count` or `cross_validation: false`",

@@ -123,6 +123,7 @@ def test_a_site_learns_what_folds_show_and_how_to_refuse_them(tmp_path):
     for told in (words("check", "site.yaml"), approval(**logistic, use_all_labels=True)):
         assert "the test images enter the sums too" in told and "cross_validation: false" in told
     assert "this site has 30 training images" in told
+    assert "a model chose for labelling" in words("check", "site.yaml", "--verbose")
     assert "test images enter" not in approval(**logistic)
     assert f"from {_exposure.LABELS_READ[5000]} % to {_exposure.LABELS_READ_FROM_FOLDS} % at 5,000 images" in page
     site_in(tmp_path, policy={"cross_validation": False})
