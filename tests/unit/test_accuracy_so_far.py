@@ -47,6 +47,13 @@ def test_the_interval_covers_the_true_accuracy_while_the_model_chooses(patients,
     assert fmean(one.shown.high - one.shown.low for one in found[1::2]) < 0.55
 
 
+@pytest.mark.slow
+def test_the_interval_also_covers_it_when_most_of_few_patients_have_been_tested():
+    """The choice has then shaped the labels most. Wilson's interval alone holds in about 86 of 100 such cases."""
+    found = [one for seed in range(100, 180) for one in outcomes(made_up(25, 40, seed), seed, (80,))]
+    assert sum(one.holds for one in found) >= 73
+
+
 def test_chosen_images_train_but_do_not_test(fits):
     archive = apart(60)
     archive.labels[50:] = NO_LABEL
