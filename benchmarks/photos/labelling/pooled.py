@@ -1,6 +1,7 @@
 """What a cross-validated run of `logistic` converges to, solved in one place, which is many times as fast.
 
-It has the method's candidates, penalties, folds and choice. As in a run, only random labels validate.
+It has the method's candidates, penalties and choice. As in a run, only random labels validate. Unlike in a run, the
+models of all folds learn from all chosen images, which can change the candidate that wins.
 """
 
 from dataclasses import dataclass
