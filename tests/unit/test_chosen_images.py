@@ -66,8 +66,8 @@ def test_an_experiment_that_does_not_name_the_columns_reads_the_selection_and_th
     labelled("a", rows, WITH_GROUPS)
     images = read_data(name, **params)
     assert chosen(images) == of_kind(rows, "active") and len(set(images.groups)) == 4
-    (line,) = (own for own in images.findings if own.kind != "not images")
-    assert line.level == "note" and "3 of the 11" in line.text
+    patients, line = (own for own in images.findings if own.kind != "not images")
+    assert line.level == patients.level == "note" and "3 of the 11" in line.text and "'group'" in patients.text
     assert ImageListCache(CACHE).get("key", lambda: images, refresh=True) is images
     assert ImageListCache(CACHE).load("key").selection == images.selection
 
@@ -77,6 +77,13 @@ def test_an_unrelated_column_with_that_title_is_ignored(cells):
     rows = [row._replace(selection=cells[i % len(cells)]) for i, row in enumerate(batches(12, patients=3))]
     images = read_table(labelled("a", rows, WITH_GROUPS))
     assert not (images.selection or images.groups)
+    assert ("ignored selection" in warning_kinds(images)) == ({"random", "active"} <= set(cells))
+
+
+def test_a_warning_names_the_cell_for_which_a_table_of_the_command_loses_its_selection():
+    added = [Row(f"m{i}.png", "boat", "manual") for i in range(3)]
+    (warning,) = read_table(labelled("a", [*batches(10), *added])).warnings
+    assert all(fact in warning for fact in ("labels.csv", "12", "'manual'"))
 
 
 def test_a_column_that_has_a_role_keeps_it():
@@ -247,6 +254,7 @@ def test_a_given_split_stays_and_new_labels_follow_their_patients_and_copies(par
     assert names(owner.images, owner.parts.test) == {"0.png", "1.png", "2.png", "3.png", "random.png"}
     assert names(owner.images, owner.parts.train) & {row.path for row in new} == {"free.png"}
     assert decide(Path("a").absolute(), Choices(), CACHE).trial.images.parts.count("test") == 5
+    assert sum("4 new labels" in line for line in images.notes) == 1
 
 
 def test_a_central_test_and_a_scoring_run_leave_out_chosen_images():

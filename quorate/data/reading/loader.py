@@ -28,7 +28,7 @@ from quorate.data.reading.layouts import with_split
 from quorate.data.reading.patients import with_patients
 from quorate.data.reading.recipe import OBJECTIVES, Recipe
 from quorate.data.reading.rows import ImageRows
-from quorate.data.reading.selection_column import can_test_note
+from quorate.data.reading.selection_column import can_test_note, new_label_notes
 from quorate.data.reading.tables import TableFile, is_group_name, plain
 from quorate.data.selection import SELECTION_COLUMN
 from quorate.data.train_test_split import PARTS, complete_split
@@ -107,7 +107,7 @@ def _with_selection(images: Images, rows: ImageRows) -> Images:
         return images
     by_path = {rows.fields.index.root / row.path: row.selection for row in rows.used.values()}
     images = replace(images, selection=tuple(by_path[path] for path in images.paths))
-    return images.with_findings(can_test_note(images))
+    return images.with_findings(can_test_note(images), *new_label_notes(images))
 
 
 def _with_whole_split(images: Images, rows: ImageRows) -> Images:

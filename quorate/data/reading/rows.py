@@ -19,7 +19,7 @@ from quorate.data.reading.label_columns import LabelColumns, has_label_columns
 from quorate.data.reading.layouts import split_names
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.role_values import RoleValues, Values
-from quorate.data.reading.selection_column import SelectionColumn
+from quorate.data.reading.selection_column import SelectionColumn, ignored_selections
 from quorate.data.reading.tables import Join, TableFile, check_column, check_last_name, plain, raise_row_errors
 from quorate.data.train_test_split import PARTS
 from quorate.schemas.errors import DataError
@@ -76,7 +76,7 @@ class ImageRows:
         self._values = RoleValues(self.recipe, self.fields)
         self.label_columns: LabelColumns | None = None
         self._check_main_table()
-        self._read_selection()
+        self._read_selection(recipe)
         self._read_split_lists()
         self._skip()
         self._read_labels()
@@ -107,14 +107,15 @@ class ImageRows:
             if title and role != "caption":
                 _check_end(self.main.files, title, has_lists=role == "labels")
 
-    def _read_selection(self) -> None:
+    def _read_selection(self, given: Recipe) -> None:
         """In such a table most images have no label yet, which needs no line."""
+        self.findings += ignored_selections(given, self.fields)
         if not self.selection:
             return
         for row in self.all:
             row.selection = self.selection.of(row.path)
         self.findings = [own for own in self.findings if own.kind != "not in the table"]
-        self.findings += self.selection.findings()
+        self.findings += self.selection.findings(given)
 
     def _read_split_lists(self) -> None:
         if not (pattern := self.recipe.split_lists):

@@ -23,6 +23,8 @@ MOST_SLIPS = 0.1
 CAN_TEST = "can test"
 """The kind of the note that counts the images."""
 
+_KNOWN_WORDS = f"write {RANDOM} or {ACTIVE}, or nothing for an earlier label"
+
 
 def says_how_chosen(cells: Iterable[str]) -> bool:
     """Whether these are the cells of the column that `quorate label` writes."""
@@ -44,14 +46,9 @@ class SelectionColumn:
     @classmethod
     def find(cls, recipe: Recipe, fields: FieldValues) -> "SelectionColumn | None":
         """The column, unless the table lacks it or the recipe gives it a role. Raises DataError."""
-        of_labels = columns_in(*recipe.roles.get(recipe.target, ()))
-        name = of_labels[0].table if of_labels else MAIN
-        if not (of_labels or recipe.file) or _has_role(recipe, name, SELECTION_COLUMN):
-            return None
-        table = fields.table(name)
-        titled = (file for file in table.files if SELECTION_COLUMN in file.columns)
-        files = [file for file in titled if says_how_chosen(row.cell(SELECTION_COLUMN) for row in file.rows())]
-        return cls(name, files, table.rows) if files else None
+        name = _table_of_labels(recipe)
+        files = [file for file in _titled_files(recipe, fields) if says_how_chosen(_cells(file))]
+        return cls(name, files, fields.table(name).rows) if files else None
 
     def of(self, path: str) -> str:
         """How an image came to be labelled. In doubt it may only train."""
@@ -68,13 +65,27 @@ class SelectionColumn:
             return recipe
         return recipe.with_role("group", Column(self.table, GROUP_COLUMN))
 
-    def findings(self) -> Iterator[Finding]:
-        """A warning if cells have other words."""
+    def findings(self, recipe: Recipe) -> Iterator[Finding]:
+        """A note if the recipe does not name the patients itself, and a warning if cells have other words."""
+        if self.with_patients(recipe) != recipe:
+            text = f"beside a column {SELECTION_COLUMN}, the column {GROUP_COLUMN!r} always gives the groups"
+            yield Finding("groups of the table", text, "rename it if it does not name patients", level="note")
         rows = (row for own in self.rows.values() for row in own if row.table in self.files)
-        if odd := [row for row in rows if _word(row.cell(SELECTION_COLUMN)) not in ("", RANDOM, ACTIVE)]:
+        if odd := list(filter(_is_odd, rows)):
             cell = odd[0].cell(SELECTION_COLUMN)
             text = f"{odd[0].at}the selection {cell!r} is unknown, so {counted(len(odd), 'image')} can only train"
-            yield Finding("unknown selection", text, f"write {RANDOM} or {ACTIVE}, or nothing for an earlier label")
+            yield Finding("unknown selection", text, _KNOWN_WORDS)
+
+
+def ignored_selections(recipe: Recipe, fields: FieldValues) -> Iterator[Finding]:
+    """A warning for each column that has both known words, but too many others to count."""
+    for file in _titled_files(recipe, fields):
+        words = list(map(_word, _cells(file)))
+        if {RANDOM, ACTIVE} <= set(words) and not says_how_chosen(words):
+            odd = next(filter(_is_odd, file.rows()))
+            text = f"{odd.at}the column {SELECTION_COLUMN} is ignored, because it has words such as "
+            text += f"{odd.cell(SELECTION_COLUMN)!r}, so images that a model chose may be tested too"
+            yield Finding("ignored selection", text, _KNOWN_WORDS + "; rename an unrelated column")
 
 
 def can_test_note(images: Images) -> Finding:
@@ -84,6 +95,35 @@ def can_test_note(images: Images) -> Finding:
     if count < len(images):
         text += f"; a model chose the other {len(images) - count:,} (column {SELECTION_COLUMN}), so they only train"
     return note(CAN_TEST, text)
+
+
+def new_label_notes(images: Images) -> Iterator[Finding]:
+    """The line that says what a given split does with new labels. Not even the random ones enlarge its test."""
+    rows = zip(images.selection, images.parts, strict=False)
+    if count := sum(bool(selection) and part != "test" for selection, part in rows):
+        text = f"the given split decides the test, so of {counted(count, 'new label')} outside it"
+        yield note("new labels", text + ", only random ones of its patients or near copies can join it")
+
+
+def _table_of_labels(recipe: Recipe) -> str:
+    return next((column.table for column in columns_in(*recipe.roles.get(recipe.target, ()))), MAIN)
+
+
+def _titled_files(recipe: Recipe, fields: FieldValues) -> list[TableFile]:
+    """The files of the labels that have a column with this title, unless the recipe gives it a role."""
+    name = _table_of_labels(recipe)
+    has_table = recipe.file or columns_in(*recipe.roles.get(recipe.target, ()))
+    if not has_table or _has_role(recipe, name, SELECTION_COLUMN):
+        return []
+    return [file for file in fields.table(name).files if SELECTION_COLUMN in file.columns]
+
+
+def _cells(file: TableFile) -> Iterator[str]:
+    return (row.cell(SELECTION_COLUMN) for row in file.rows())
+
+
+def _is_odd(row: TableRow) -> bool:
+    return _word(row.cell(SELECTION_COLUMN)) not in ("", RANDOM, ACTIVE)
 
 
 def _word(cell: str) -> str:
