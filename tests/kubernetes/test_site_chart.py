@@ -80,6 +80,20 @@ def test_only_the_claim_of_the_site_itself_is_writable(helm):
     assert claims(objects) == {"state": {"claimName": "mine"}} and not of_kind(objects, "PersistentVolumeClaim")
 
 
+def test_images_and_weights_may_be_in_one_claim(helm):
+    objects = helm.render(CHART, HOSPITAL | {"weights": {"existingClaim": "archive", "subPath": "weights"}})
+    assert claims(objects).keys() == {"state", "images"}
+    mounts = containers(pods(objects)[0])[0]["volumeMounts"]
+    folders = {mount["mountPath"]: mount["subPath"] for mount in mounts if mount["name"] == "images"}
+    assert folders == {"/images": "studies/chest", "/weights": "weights"}
+
+
+def test_a_variable_of_the_user_replaces_that_of_the_chart(helm):
+    own = {"name": "HF_HUB_OFFLINE", "value": "0"}
+    (pod,) = pods(helm.render(CHART, HOSPITAL | {"extraEnv": [own]}))
+    assert [entry for entry in containers(pod)[0]["env"] if entry["name"] == own["name"]] == [own]
+
+
 def test_values_set_the_gpus_and_the_tolerations(helm):
     (pod,) = pods(helm.render(CHART, HOSPITAL))
     assert containers(pod)[0]["resources"]["limits"] == {"memory": "16Gi", "nvidia.com/gpu": 2}
@@ -119,6 +133,8 @@ def test_advice_runs_the_commands_of_the_site_in_its_pod_and_leaves_those_of_the
         (SITE | {"siteYaml": {"policy": {}}}, "policy"),
         (SITE | {"replicas": 2}, "replicas"),
         (SITE | {"persistence": {"existingClaim": "images"}}, "persistence"),
+        (SITE | {"persistence": {"existingClaim": "a"}, "weights": {"existingClaim": "a"}}, "persistence"),
+        (SITE | {"extraEnv": [{"name": "HF_HUB_OFFLINE", "value": 1}]}, "extraEnv"),
         (SITE | {"images": {"existingClaim": "images", "path": "../site"}}, "path"),
         (HOSPITAL | {"siteYaml": {"data": {"name": "folder"}}}, "images.path"),
         (KEY_HOLDER | {"images": SITE["images"]}, "images"),

@@ -75,7 +75,8 @@ networkPolicy:
 
 # `info` logs every task and the progress of encoding.
 logLevel: info
-# Such as QUORATE_PROXY for the coordinator, and HTTPS_PROXY or SSL_CERT_FILE for the download of a model.
+# Such as QUORATE_PROXY for the coordinator, and HTTPS_PROXY or SSL_CERT_FILE for the download of a model. They
+# replace the chart's own.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

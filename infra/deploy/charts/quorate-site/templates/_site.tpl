@@ -26,6 +26,26 @@
 kubectl exec {{ with last . }}{{ . }} {{ end }}-n {{ $root.Release.Namespace }} {{ include "quorate.fullname" $root }}-0 --
 {{- end }}
 
+{{/* The pod's variables, as a map. */}}
+{{- define "site.env" -}}
+USER: quorate {{/* torch needs a name for the user */}}
+HOME: /tmp
+QUORATE_CACHE: /site/cache
+HF_HOME: /site/cache/huggingface
+TORCH_HOME: /site/cache/torch
+QUORATE_HEARTBEAT: /tmp/heartbeat
+QUORATE_LOG: {{ .Values.logLevel }}
+{{- /* The other commands in a site's messages are the coordinator's. */}}
+QUORATE_COMMANDS: |
+  approve, delete: {{ include "site.exec" (list . "-it") }} quorate {}
+  cache, check, encode, init, ledger, runs, run own.yaml, key-holder enrol: {{ include "site.exec" (list . "") }} quorate {}
+  adapt, evaluate, export, predict, review, search: {{ include "site.exec" (list . "") }} quorate {}
+{{- if .Values.weights.existingClaim }}
+QUORATE_WEIGHTS: /weights
+HF_HUB_OFFLINE: "1"
+{{- end }}
+{{- end }}
+
 {{/* Refuses what the schema cannot explain. */}}
 {{- define "site.check" -}}
 {{- $values := .Values -}}
@@ -41,8 +61,8 @@ kubectl exec {{ with last . }}{{ . }} {{ end }}-n {{ $root.Release.Namespace }} 
   {{- fail "a site needs its images: set images.existingClaim, or role=key-holder. At an upgrade, give all your values again" -}}
 {{- else if not (kindIs "map" $values.policy) -}}
   {{- fail "a site needs a `policy`, such as --set policy.masks=true. To allow every run, write `policy: {}` into your values" -}}
-{{- else if eq (quote $values.images.existingClaim) (include "quorate.claimName" (list . "state" $values.persistence)) -}}
-  {{- fail "the site writes to the claim of `persistence`, so images.existingClaim must be another" -}}
+{{- else if has (include "quorate.claimName" (list . "state" $values.persistence)) (list (quote $values.images.existingClaim) (quote $values.weights.existingClaim)) -}}
+  {{- fail "the site writes to the claim of `persistence`, so `images` and `weights` need another" -}}
 {{- else if and $values.siteYaml.data (or $values.images.path $values.images.options) -}}
   {{- fail "siteYaml.data replaces images.path and images.options; leave out one or the other" -}}
 {{- else -}}

@@ -1,6 +1,8 @@
 {{- $component := list . .Values.role -}}
 {{- $isSite := eq .Values.role "site" -}}
 {{- $heartbeat := include "quorate.healthCheck" (list . "worker") | fromYaml -}}
+{{- /* A pod that names one claim in two volumes may never start. */ -}}
+{{- $weightsVolume := eq .Values.weights.existingClaim .Values.images.existingClaim | ternary "images" "weights" -}}
 {{- $resources := deepCopy .Values.resources -}}
 {{- with .Values.gpus -}}
   {{- $resources = merge (dict "limits" (dict "nvidia.com/gpu" .)) $resources -}}
@@ -37,25 +39,7 @@ spec:
           command: [python, -m, quorate.cli._containers, join-in-pod, /chart/values.json]
           workingDir: /site
           env:
-            - {name: USER, value: quorate} # torch needs a name for the user
-            - {name: HOME, value: /tmp}
-            - {name: QUORATE_CACHE, value: /site/cache}
-            - {name: HF_HOME, value: /site/cache/huggingface}
-            - {name: TORCH_HOME, value: /site/cache/torch}
-            - {name: QUORATE_HEARTBEAT, value: /tmp/heartbeat}
-            - {name: QUORATE_LOG, value: {{ .Values.logLevel | quote }}}
-            - name: QUORATE_COMMANDS # the other commands in a site's messages are the coordinator's
-              value: |
-                approve, delete: {{ include "site.exec" (list . "-it") }} quorate {}
-                cache, check, encode, init, ledger, runs, run own.yaml, key-holder enrol: {{ include "site.exec" (list . "") }} quorate {}
-                adapt, evaluate, export, predict, review, search: {{ include "site.exec" (list . "") }} quorate {}
-            {{- if .Values.weights.existingClaim }}
-            - {name: QUORATE_WEIGHTS, value: /weights}
-            - {name: HF_HUB_OFFLINE, value: "1"}
-            {{- end }}
-            {{- with .Values.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- include "quorate.variables" (list (include "site.env" . | fromYaml) .Values.extraEnv) | nindent 12 }}
           resources:
             {{- toYaml $resources | nindent 12 }}
           readinessProbe:
@@ -85,7 +69,7 @@ spec:
             - {name: enrolment, mountPath: /enrolment, readOnly: true}
             {{- end }}
             {{- if .Values.weights.existingClaim }}
-            - {name: weights, mountPath: /weights, readOnly: true, subPath: {{ .Values.weights.subPath | quote }}}
+            - {name: {{ $weightsVolume }}, mountPath: /weights, readOnly: true, subPath: {{ .Values.weights.subPath | quote }}}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
@@ -107,7 +91,7 @@ spec:
         - name: enrolment
           secret: {secretName: {{ . | quote }}, defaultMode: 0440}
         {{- end }}
-        {{- with .Values.weights.existingClaim }}
+        {{- with and (eq $weightsVolume "weights") .Values.weights.existingClaim }}
         - name: weights
           persistentVolumeClaim: {claimName: {{ . | quote }}, readOnly: true}
         {{- end }}

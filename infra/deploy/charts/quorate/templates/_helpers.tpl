@@ -85,25 +85,11 @@ QUORATE_S3_PUBLIC: {{ printf "https://%s" (include "quorate.public" .) | quote }
 {{- end }}
 {{- end }}
 
-{{/*
-The `env` of a container. (list $ OWN EXTRA), where OWN is a map as YAML text, and EXTRA a list as in `extraEnv`.
-A later variable replaces an earlier one, because server-side apply refuses a name that comes twice.
-*/}}
+{{/* The `env` of a container. (list $ OWN EXTRA), where OWN is a map as YAML text, and EXTRA a list as in `extraEnv`. */}}
 {{- define "quorate.env" -}}
 {{- $root := first . -}}
-{{- $variables := list -}}
-{{- range $name, $value := merge (index . 1 | fromYaml) (include "quorate.commonEnv" $root | fromYaml) -}}
-{{- $variables = append $variables (dict "name" $name "value" $value) -}}
-{{- end -}}
-{{- $kept := list -}}
-{{- $names := list -}}
-{{- range concat $variables $root.Values.extraEnv (last .) | reverse -}}
-{{- if not (has .name $names) -}}
-{{- $kept = prepend $kept . -}}
-{{- $names = append $names .name -}}
-{{- end -}}
-{{- end -}}
-{{ toYaml $kept }}
+{{- $own := merge (index . 1 | fromYaml) (include "quorate.commonEnv" $root | fromYaml) -}}
+{{ include "quorate.variables" (list $own (concat $root.Values.extraEnv (last .))) }}
 {{- end }}
 
 {{/*

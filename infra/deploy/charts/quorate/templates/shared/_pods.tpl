@@ -61,6 +61,26 @@ securityContext:
 {{- end }}
 
 {{/*
+The `env` of a container. (list OWN EXTRA), where OWN is a map, and EXTRA a list as in `extraEnv`.
+A later variable replaces an earlier one, because server-side apply refuses a name that comes twice.
+*/}}
+{{- define "quorate.variables" -}}
+{{- $variables := list -}}
+{{- range $name, $value := first . -}}
+{{- $variables = append $variables (dict "name" $name "value" $value) -}}
+{{- end -}}
+{{- $kept := list -}}
+{{- $names := list -}}
+{{- range concat $variables (last .) | reverse -}}
+{{- if not (has .name $names) -}}
+{{- $kept = prepend $kept . -}}
+{{- $names = append $names .name -}}
+{{- end -}}
+{{- end -}}
+{{ toYaml $kept }}
+{{- end }}
+
+{{/*
 The fields that every pod has. (list $ VALUES), where VALUES may have nodeSelector, tolerations, affinity,
 topologySpreadConstraints, priorityClassName and runtimeClassName.
 
