@@ -111,6 +111,13 @@ def test_a_typo_is_refused_in_every_section_of_the_values(helm, chart):
         assert done.returncode and "tpyo" in done.stderr, path
 
 
+@pytest.mark.parametrize("chart", NAMES)
+def test_a_repository_may_have_a_port_but_no_tag(helm, chart):
+    usual = next(values for name, values, _ in CASES if name == chart)
+    helm.render(chart, usual, "--set=image.repository=registry.example:5000/quorate")
+    assert "`tag`" in helm.refusal(chart, usual, "--set=image.repository=registry.example/quorate:local")
+
+
 def test_the_values_in_the_guide_are_understood(helm):
     examples = [yaml.safe_load(text) for _, language, text in FENCE.findall(PAGE.read_text()) if language == "yaml"]
     assert examples

@@ -82,7 +82,7 @@ def test_workers_get_no_claim_of_the_coordinator_and_only_their_own_secrets(helm
 
 
 def test_values_give_workers_gpus_and_claims(helm: Helm) -> None:
-    values = example("pool") | {"image": {"digest": "sha256:" + "0" * 64}}
+    values = example("pool") | {"image": {"tag": "local@sha256:" + "0" * 64}}
     values["workers"]["weights"] = {"existingClaim": "images", "subPath": "weights"}
     objects = helm.render(CHART, values)
     pod, worker = by_component(pods(objects))["worker"], container(objects, "worker")
@@ -138,6 +138,10 @@ def test_images_and_scripts_are_those_of_compose(helm: Helm) -> None:
     assert container(objects, "redis")["command"] == shared["redis"]["command"]
     assert container(objects, "s3")["args"] == compose["minio"]["command"]
     assert container(objects, "worker")["command"] == compose["worker"]["command"]
+
+
+def test_a_new_tag_of_the_store_replaces_its_digest(helm: Helm) -> None:
+    assert container(helm.render(CHART, {"s3": {"image": {"tag": "patched"}}}), "s3")["image"] == "pgsty/silo:patched"
 
 
 def test_every_variable_is_a_setting_and_the_user_s_replace_the_chart_s(helm: Helm) -> None:

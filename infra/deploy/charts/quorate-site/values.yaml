@@ -45,8 +45,7 @@ weights:
 
 image:
   repository: quorate
-  tag: local
-  digest: ""
+  tag: local # give each build a new one; it may end with @sha256:DIGEST
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 

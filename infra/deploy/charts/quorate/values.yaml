@@ -4,8 +4,7 @@
 # The image that `docker compose build` makes. Push it to a registry that your nodes can reach.
 image:
   repository: quorate
-  tag: local
-  digest: ""
+  tag: local # give each build a new one; any tag may end with @sha256:DIGEST
   pullPolicy: IfNotPresent
 imagePullSecrets: [] # e.g. [{name: registry}]
 
@@ -102,7 +101,7 @@ workers:
 redis:
   url: "" # your own server instead of Valkey: redis://, rediss:// or redis+sentinel://, without a password
   existingSecret: "" # with the key `password`
-  image: {repository: valkey/valkey, tag: 9.1.4-alpine, digest: "", pullPolicy: IfNotPresent}
+  image: {repository: valkey/valkey, tag: 9.1.4-alpine, pullPolicy: IfNotPresent}
   persistence: {existingClaim: "", storageClass: "", size: 4Gi}
   resources:
     requests: {cpu: 50m, memory: 256Mi}
@@ -117,10 +116,9 @@ s3:
   url: "" # your own store instead of Silo: http(s)://HOST[:PORT]/BUCKET
   region: ""
   existingSecret: "" # with the keys `access-key` and `password`, which is the secret key
-  image: # the digest decides what runs, so empty it when you name another image
+  image:
     repository: pgsty/silo
-    tag: RELEASE.2026-11-12T00-00-00Z
-    digest: sha256:c20d112390b9a9ce8c11b8af95ad35bcaa62f4759663c09c936cd8d2b511f329
+    tag: RELEASE.2026-11-12T00-00-00Z@sha256:c20d112390b9a9ce8c11b8af95ad35bcaa62f4759663c09c936cd8d2b511f329
     pullPolicy: IfNotPresent
   persistence: {existingClaim: "", storageClass: "", size: 20Gi}
   resources:

@@ -1,9 +1,7 @@
 {{- if not .Values.gateway.enabled }}
 {{- $values := deepCopy .Values.workers }}
 {{- $named := list . "worker" }}
-
-{{- /* A digest belongs to the image that it was given for. */}}
-{{- $image := merge (dict) $values.image (omit .Values.image (or $values.image.repository $values.image.tag | empty | ternary "" "digest")) }}
+{{- $image := merge (dict) $values.image .Values.image }}
 
 {{- /* The volume of each read-only claim. A pod that names one claim in two volumes may never start. */}}
 {{- $readOnly := omit (dict $values.weights.existingClaim "weights" $values.images.existingClaim "images") "" }}

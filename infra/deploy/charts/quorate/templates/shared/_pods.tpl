@@ -49,9 +49,12 @@ labels:
   {{- include "quorate.labels" . | nindent 2 }}
 {{- end }}
 
-{{/* The fields that every container has. It takes the values of an image: repository, tag, digest and pullPolicy. */}}
+{{/* The fields that every container has. It takes the values of an image: repository, tag and pullPolicy. */}}
 {{- define "quorate.container" -}}
-image: "{{ .repository }}{{ with .tag }}:{{ . }}{{ end }}{{ with .digest }}@{{ . }}{{ end }}"
+{{- if regexMatch "[:@][^/]*$" .repository -}}
+{{- fail (printf "the repository %s ends with a tag: put that into the value `tag` beside it" .repository) -}}
+{{- end -}}
+image: "{{ .repository }}:{{ .tag }}"
 imagePullPolicy: {{ .pullPolicy | default "IfNotPresent" }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
