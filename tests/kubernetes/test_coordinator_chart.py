@@ -114,6 +114,16 @@ def test_the_gateway_cannot_reach_the_secrets_of_the_store(helm: Helm) -> None:
     assert mounts == {("data", "keys"), ("tmp", "gateway"), ("redis-secret", None)}
 
 
+@pytest.mark.parametrize(
+    ("public", "given", "port"),
+    [("hub.example:8443", None, 8443), ("hub.example", None, 443), ("[::1]", None, 443), ("hub.example:8443", 80, 80)],
+)
+def test_the_load_balancer_listens_on_the_public_port(helm: Helm, public: str, given: int | None, port: int) -> None:
+    gateway = {"enabled": True, "public": public, "service": {"type": "LoadBalancer", "port": given}}
+    service = by_component(of_kind(helm.render(CHART, {"gateway": gateway}), "Service"))["gateway"]
+    assert [one["port"] for one in service["spec"]["ports"]] == [port]
+
+
 def test_policies_admit_outsiders_only_to_the_gateway(helm: Helm) -> None:
     objects = helm.render(CHART, GATEWAY | {"networkPolicy": {"enabled": True}})
     policies = {name: one["spec"] for name, one in by_component(of_kind(objects, "NetworkPolicy")).items()}
@@ -173,7 +183,7 @@ def test_advice_is_spelled_for_kubectl(helm: Helm) -> None:
     assert "exec deploy/demo-quorate-worker" in render(Command("check", Flag("gpu")), host)
     assert render(Command("init", "YOUR_FOLDER"), host).endswith("workers.images.existingClaim=YOUR_CLAIM")
     opening = render(Command("up", Flag("public", "HOST:PORT")), host)
-    assert opening.startswith("helm -n lab upgrade demo ") and opening.endswith("gateway.public=HOST:PORT")
+    assert opening.startswith("helm -n lab upgrade demo ") and opening.endswith("LoadBalancer,gateway.public=HOST:PORT")
     assert host.stored(f"see {inside} watch a, or quorate runs") == f"see {inside} watch a, or {inside} runs"
 
 
@@ -196,6 +206,7 @@ def test_odd_release_names_give_valid_and_distinct_names(helm: Helm) -> None:
         (GATEWAY | {"s3": {"url": "https://own/bucket", "existingSecret": "s3"}}, "s3.url"),
         (GATEWAY | {"workers": {"gpus": 1}}, "no pool"),
         ({"gateway": {"enabled": True, "service": {"type": "NodePort"}}}, "gateway.public"),
+        ({"gateway": {"enabled": True, "public": "hub:30443", "service": {"type": "NodePort"}}}, "service.nodePort"),
         ({"gateway": {"enabled": True, "service": {"nodePort": 30443}}}, "gateway.service.type"),
         ({"gateway": {"enabled": True, "public": "https://hub.example"}}, "public"),
         ({"gateway": {"public": "hub.example"}}, "gateway.enabled"),

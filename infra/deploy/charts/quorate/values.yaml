@@ -56,8 +56,8 @@ gateway:
   tlsSecret: "" # your own certificate (tls.crt and tls.key) instead of a private CA
   service:
     type: ClusterIP # LoadBalancer or NodePort for sites outside the cluster
-    port: 443
-    nodePort: null
+    port: null # by default that of `public`, or 443
+    nodePort: null # NodePort needs it
     annotations: {}
     loadBalancerSourceRanges: []
     # The gateway allows 500 connections per address, so it should see those of the sites.

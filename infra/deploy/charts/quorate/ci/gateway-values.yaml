@@ -2,7 +2,7 @@ gateway:
   enabled: true
   public: coordinator.example:8443
   tlsSecret: certificate
-  service: {type: LoadBalancer, port: 8443, loadBalancerSourceRanges: [192.0.2.0/24]}
+  service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24]}
 keyHolder: site:keys
 networkPolicy:
   enabled: true

@@ -37,7 +37,7 @@ helm -n {{ .Release.Namespace }} upgrade {{ .Release.Name }} infra/deploy/charts
 {{- $kubectl := include "quorate.kubectl" . -}}
 {{- $pod := include "quorate.coordinatorPod" . -}}
 init YOUR_FOLDER: {{ include "quorate.init" . }}
-up --public *, up --public: {{ include "quorate.upgrade" . }} --set gateway.enabled=true,gateway.public=HOST:PORT
+up --public *, up --public: {{ include "quorate.upgrade" . }} --set gateway.enabled=true,gateway.service.type=LoadBalancer,gateway.public=HOST:PORT
 up --workers 1, join, approve, ledger, weights, key-holder, worker, check site.yaml: quorate {}
 up, service, relay: {{ $kubectl }} rollout restart statefulset/{{ include "quorate.name" (list . "coordinator") }}
 run --resume: {{ include "quorate.inService" . }} quorate submit --resume

@@ -31,9 +31,14 @@
 {{- end }}
 {{- end }}
 
+{{/* The port of the gateway's Service: the given one, or else that of `public`. */}}
+{{- define "quorate.gatewayPort" -}}
+{{ .Values.gateway.service.port | default (regexFind ":[0-9]+$" .Values.gateway.public | trimPrefix ":") | default 443 | int }}
+{{- end }}
+
 {{/* The gateway as sites see it. */}}
 {{- define "quorate.public" -}}
-{{- $inCluster := printf "%s.%s.svc:%d" (include "quorate.name" (list . "gateway")) .Release.Namespace (int .Values.gateway.service.port) -}}
+{{- $inCluster := printf "%s.%s.svc:%s" (include "quorate.name" (list . "gateway")) .Release.Namespace (include "quorate.gatewayPort" .) -}}
 {{ .Values.gateway.public | default $inCluster }}
 {{- end }}
 

@@ -19,6 +19,9 @@
 {{- if and (ne .gateway.service.type "ClusterIP") (not .gateway.public) }}
 {{- fail "sites outside the cluster need gateway.public: the HOST[:PORT] at which they reach the gateway" }}
 {{- end }}
+{{- if and (eq .gateway.service.type "NodePort") (not .gateway.service.nodePort) }}
+{{- fail "Kubernetes would choose a port that the invitations do not name: set gateway.service.nodePort to the one that gateway.public leads to" }}
+{{- end }}
 {{- if and .gateway.service.nodePort (eq .gateway.service.type "ClusterIP") }}
 {{- fail "gateway.service.nodePort needs gateway.service.type NodePort or LoadBalancer" }}
 {{- end }}

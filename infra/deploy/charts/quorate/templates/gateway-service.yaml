@@ -22,7 +22,7 @@ spec:
   {{- end }}
   ports:
     - name: tcp-gateway # not https, because it carries Redis too
-      port: {{ int $values.port }}
+      port: {{ include "quorate.gatewayPort" . }}
       targetPort: gateway
       {{- with $values.nodePort }}
       nodePort: {{ int . }}

@@ -33,7 +33,7 @@ spec:
           python -c 'import ssl, sys, urllib.request as web
           anybody = web.HTTPSHandler(context=ssl._create_unverified_context())
           print("the gateway answers", web.build_opener(web.ProxyHandler({}), anybody).open(sys.argv[1], timeout=60).status)' \
-            https://{{ include "quorate.name" (list . "gateway") }}:{{ int .Values.gateway.service.port }}/quorate-health
+            https://{{ include "quorate.name" (list . "gateway") }}:{{ include "quorate.gatewayPort" . }}/quorate-health
           quorate run demo --name "$$run" --json >/dev/null # its advice would name a run that ends with this pod
           {{- end }}
           quorate audit "$$run"
