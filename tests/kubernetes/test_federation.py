@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from quorate.infra.sites.invitation import read_invitation
 from tests.kubernetes import guide
 from tests.kubernetes.claims import ARCHIVIST, LISTING, fill_claim
 from tests.kubernetes.cluster import CHARTS, Namespace, eventually
@@ -141,7 +142,8 @@ def join_north(federation: Federation) -> None:
     """North reads its images before it has its invitation, and is enrolled by an upgrade."""
     north = federation.sites["north"]
     install, invite = guide.block(having="--from-file=north.invitation").splitlines()
-    guide.type_commands(install, north, federation.folder, *OPTIONS)
+    notes = guide.type_commands(install, north, federation.folder, *OPTIONS)
+    assert notes.index("kubectl logs") < notes.index("kubectl create secret"), "the owner checks before it joins"
     eventually(lambda: "quorate-site-invitation" in log(north), "north waits for its invitation")
     guide.type_commands(invite, north, federation.folder)
     await_rollout(north)
@@ -215,6 +217,20 @@ def test_advice_in_a_message_works_as_it_is_printed(federation, upgraded_run):
         part for part in " ".join(north.execute(SITE, "quorate", "ledger").split()).split("`") if "RUN" in part
     ]
     assert "update" in north.run(*advice.replace("RUN", "joint").split())
+
+
+def test_helm_test_passes_with_the_gateway(federation, upgraded_run):
+    said = federation.coordinator.helm("test", "quorate", "--logs", "--timeout=14m")
+    assert "the gateway answers 200" in said and "40 versions" in said
+    federation.coordinator.kubectl("delete", "pod", "quorate-test")
+
+
+def test_the_notes_fetch_an_invitation_that_only_its_owner_can_read(federation, upgraded_run):
+    notes = federation.coordinator.helm("get", "notes", "quorate").splitlines()
+    commands = "\n".join(line.replace("north", "west") for line in notes if "north" in line)
+    federation.coordinator.run("bash", "-ec", f"umask 022\n{commands}", cwd=federation.folder)
+    file = federation.folder / "west.invitation"
+    assert (read_invitation(file).site, file.stat().st_mode & 0o777) == ("west", 0o600)
 
 
 def test_no_party_opens_a_port(federation, upgraded_run):

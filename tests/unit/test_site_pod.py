@@ -59,6 +59,13 @@ def reading(images, *options):
     return {"images": images, "source": "archive", "options": options}
 
 
+def test_each_start_says_that_the_policy_is_a_value(tmp_path, monkeypatch, capsys):
+    """`quorate join` then advises changing site.yaml, which the next start would undo."""
+    monkeypatch.chdir(tmp_path)
+    site_pod._write_site_file(site_pod.Pod(role="site", invitation=tmp_path, secret="sent", site={"data": DATA}))
+    assert "`policy`" in capsys.readouterr().err
+
+
 def test_each_start_takes_the_policy_from_the_values_and_not_from_the_volume(start):
     start(site={"data": DATA, "policy": {"masks": True, "epsilon": 8, "delta": 1e-7}, "keep_days": 9})
     assert read_site_file().policy == Policy(masks=True, epsilon=8, delta=1e-7)

@@ -118,6 +118,7 @@ def _write_site_file(pod: Pod) -> None:
         READ_AS.unlink(missing_ok=True)
     lines = (f"{key}: {json.dumps(value, ensure_ascii=False)}\n" for key, value in keys.items())
     write_whole(SITE_FILE, "".join([HEADER, *lines]).encode())
+    print_note(f"each start rewrites {SITE_FILE}; to change the policy, upgrade with another value `policy`")
 
 
 def _enrolment(folder: Path | None) -> dict[str, Any]:
