@@ -141,11 +141,10 @@ def federation(namespaces, tmp_path_factory) -> Federation:
 def join_north(federation: Federation) -> None:
     """North reads its images before it has its invitation, and is enrolled by an upgrade."""
     north = federation.sites["north"]
-    install, invite = guide.block(having="--from-file=north.invitation").splitlines()
-    notes = guide.type_commands(install, north, federation.folder, *OPTIONS)
+    notes = federation.type(north, "helm install quorate-site infra/deploy/charts/quorate-site -f north.yaml")
     assert notes.index("kubectl logs") < notes.index("kubectl create secret"), "the owner checks before it joins"
     eventually(lambda: "quorate-site-invitation" in log(north), "north waits for its invitation")
-    guide.type_commands(invite, north, federation.folder)
+    federation.type(north, "--from-file=north.invitation")
     await_rollout(north)
     federation.type(north, "--from-file=north.enrolment")
     federation.add_to_north(enrolmentSecret="enrolment")
