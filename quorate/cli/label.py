@@ -158,7 +158,9 @@ def _commands(session: "Session", folder: Path) -> list[str]:
     source = click.get_current_context().params["to"] or folder
     backbone = Flag("backbone", session.record.backbone) if session.record.backbone else ""
     file = f"{run_name(source)}.yaml"
-    return [Command("init", source, backbone, Flag("force") if exists(Path(file)) else ""), Command("run", file)]
+    columns = Flag("column", session.columns) if session.columns else ""
+    force = Flag("force") if exists(Path(file)) else ""
+    return [Command("init", source, columns, backbone, force), Command("run", file)]
 
 
 def _say(line: str) -> None:

@@ -1,14 +1,18 @@
 """`quorate label` starts from the labels that exist, and does not damage them."""
 
+import re
+import shlex
 from pathlib import Path
 
 import pytest
+import yaml
 
 from quorate.discovery.reading import Choices
 from quorate.infra import settings
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.use.labelled.source import read_labelled
 from tests.support.labelling import answer, draw, names, opened, rows_of, truth
+from tests.support.site_federation import command
 
 ARCHIVE = Path("archive")
 TABLE = ARCHIVE / "labels.csv"
@@ -152,3 +156,33 @@ def test_a_label_that_the_named_classes_lack_is_refused():
     write("labels.csv", "path,label", [f"{name},{truth(name)}" for name in FILES[:10]])
     with pytest.raises(ConfigError, match="blue"), opened(ARCHIVE, classes=("amber", "bleu")):
         pass
+
+
+def test_a_named_column_gets_the_answers_of_every_sitting_and_trains():
+    draw(ARCHIVE, *FILES)
+    write(
+        "labels.csv", "path,label,second", [f"{name},{'xy'[n < 4]},{truth(name)}" for n, name in enumerate(FILES[:10])]
+    )
+    with opened(ARCHIVE, choices=Choices(columns={"label": "second"})) as session:
+        answer(session, 5)
+    with opened(ARCHIVE, classes=()) as session:
+        answer(session, 5)
+    assert [(row["label"], row["second"]) for row in rows_of(TABLE)[10:]] == [
+        ("", truth(row["path"])) for row in rows_of(TABLE)[10:]
+    ]
+    Path("none.csv").write_text(f"path,label\n{FILES[-1]},\n")
+    printed = command("label", "archive", "--answers", "none.csv").output
+    assert command(*shlex.split(re.search("quorate (init .*), then", printed)[1])).exit_code == 0
+    assert yaml.safe_load(Path("archive.yaml").read_text())["data"]["params"]["roles"]["class"] == "second"
+
+
+def test_a_column_of_a_table_that_was_copied_may_be_named_again():
+    draw(ARCHIVE, *FILES)
+    write(
+        "visits.csv", "file,side,second", [f"{name},{'xy'[n < 4]},{truth(name)}" for n, name in enumerate(FILES[:10])]
+    )
+    for _ in range(2):
+        with opened(ARCHIVE, choices=Choices(columns={"label": "second"})) as session:
+            answer(session, 5)
+            assert session.columns == {}
+    assert len(as_init_reads()) == 20

@@ -89,6 +89,10 @@ class SavedLabels:
         with self._lock:
             return self._table.values(role)
 
+    def named(self, columns: Mapping[str, str | None]) -> dict[str, str]:
+        """Return those of the user's columns that the table has."""
+        return self._table.named(columns)
+
     @property
     def warnings(self) -> tuple[str, ...]:
         """What the user should know about the file."""

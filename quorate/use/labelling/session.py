@@ -81,7 +81,7 @@ class Session:
     """The batches of an archive, and their answers. An image is a number. All threads may call it.
 
     record: has the classes, the size of a batch, and the batch to go on with. unusable: images that cannot get a row.
-    findings: what the user should know at the start.
+    findings: what the user should know at the start. columns: those of the table that the user has named, by role.
     """
 
     def __init__(
@@ -96,6 +96,7 @@ class Session:
         self.findings = findings
         self.record = record
         self.unusable = unusable
+        self.columns = labels.named(record.columns)
         self._labels = labels
         self._journal = journal
         self._learner = learner

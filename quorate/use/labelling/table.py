@@ -2,7 +2,7 @@
 
 import csv
 import io
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple, Self
@@ -97,11 +97,18 @@ class LabelTable:
         titles = {"path": "path", "label": "label"}
         table = _open(file, {**titles, SELECTION_COLUMN: SELECTION_COLUMN}, encoding)
         has_rows = any(table.rows(table.top + 1))
-        if not {*titles, *[SELECTION_COLUMN] * has_rows} <= set(map(plain, _header(table))):
+        header = set(map(plain, _header(table)))
+        if {*titles, *[SELECTION_COLUMN] * has_rows} <= header:
+            titles |= _by_own_roles(_named_in(header, listing.files.choices.columns))
+        else:
             titles = _discovered_titles(file, listing, _header(table))
             table = _open(file, titles, encoding)
         text = Text(_verbatim(table), table.separator, *_style(table))
         return cls(file, listing, text, table.top - 1, _columns(table, titles))
+
+    def named(self, columns: Mapping[str, str | None]) -> dict[str, str]:
+        """Return those of the user's columns that this table has. Others are of a table that it was copied from."""
+        return _named_in(map(plain, self._rows[self._top] or ()), columns)
 
     def values(self, role: str) -> dict[int, str]:
         """Return the filled cells of a column, by image."""
@@ -223,6 +230,15 @@ def _header(table: Table) -> list[str]:
     return next((cells for _, cells in table.rows(table.top)), [])
 
 
+def _named_in(header: Iterable[str], columns: Mapping[str, str | None]) -> dict[str, str]:
+    titles = set(header)
+    return {role: title for role, title in columns.items() if title and plain(title) in titles}
+
+
+def _by_own_roles(titles: Mapping[str, str]) -> dict[str, str]:
+    return {"owner" if role == "client" else role: title for role, title in titles.items()}
+
+
 def _discovered_titles(file: Path, listing: Listing, header: Sequence[str]) -> dict[str, str]:
     """The titles of the columns by their roles, as `init` finds them."""
     choices = listing.files.choices
@@ -231,7 +247,7 @@ def _discovered_titles(file: Path, listing: Listing, header: Sequence[str]) -> d
         problem = "has no header" if sheet else f"names no image in {listing.folder}"
         raise DataError(f"{file} {problem}", hint=_ELSEWHERE)
     columns = Columns(sheet, choices.columns)
-    titles = {"owner" if role == "client" else role: sheet.header[place] for role, place in columns.roles.items()}
+    titles = _by_own_roles({role: sheet.header[place] for role, place in columns.roles.items()})
     if "labels" in titles and SELECTION_COLUMN in map(plain, sheet.header):  # a class has a comma
         titles["label"] = titles.pop("labels")
     if "caption" in titles or columns.has_several_labels:
