@@ -152,3 +152,11 @@ def test_one_python_call_takes_answers_and_returns_the_next_images():
     assert {path.name for path in first + second} == set(names(40))
     assert quorate.next_images("archive", answers={path.name: truth(path) for path in second}) == []
     assert [row["path"] for row in rows_of(TABLE) if not row["label"]] == [first[0].name]
+
+
+def test_a_folder_without_a_readable_image_is_refused_and_gets_no_table():
+    for name in names(40):
+        (ARCHIVE / name).write_bytes(b"cut off")
+    assert "amber0.png" in label("--classes", "amber,blue", "--backbone", "tiny", "--next", "batch.csv", code=2)
+    assert not BATCH.exists()
+    assert {path.name for path in ARCHIVE.iterdir()} == set(names(40))

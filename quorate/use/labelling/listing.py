@@ -14,8 +14,8 @@ from quorate.data.reading.layouts import refuse_without_images
 from quorate.data.reading.table_paths import TablePaths
 from quorate.discovery.propose.files import Files
 from quorate.discovery.reading import Choices
-from quorate.infra.disk.file_status import is_dir
 from quorate.infra.formats.safe_csv import kept_as_text, without_marks
+from quorate.pixels import image_files
 from quorate.schemas.errors import DataError
 from quorate.use.review.corrections import path_cell
 
@@ -27,8 +27,6 @@ class Listing:
     """
 
     def __init__(self, folder: Path, choices: Choices) -> None:
-        if not is_dir(folder):
-            raise DataError(f"there is no folder {folder}", hint="name the folder with the images")
         self.folder = folder
         self.files = Files(folder, replace(choices, roles={}))
         if self.files.is_huggingface:
@@ -41,10 +39,24 @@ class Listing:
         self.findings = [*self._masks(), *extras, *left_out(odd, "a table cannot hold the name")]
         if not self.names:
             raise DataError(f"a table cannot hold the names in {folder}, such as {odd[0]}", hint="rename the files")
+        self._check_one_is_readable()
 
     def path(self, image: int) -> Path:
         """Return the file of an image."""
         return self.folder / self.names[image]
+
+    def _damage(self, image: int) -> str:
+        """Return why an image cannot be read; an empty text if it can."""
+        try:
+            image_files.verify(self.path(image))
+        except DataError as e:
+            return e.message
+        return ""
+
+    def _check_one_is_readable(self) -> None:
+        if all(map(self._damage, range(len(self.names)))):
+            hint = "copy the files again, or convert them to PNG"
+            raise DataError(f"no image in {self.folder} can be read, for example: {self._damage(0)}", hint=hint)
 
     def _without_extras(self, names: Sequence[str]) -> tuple[list[str], Sequence[Finding]]:
         dicom = {self.folder / name: name for name in names if os.path.splitext(name)[1].lower() not in NEVER_DICOM}
