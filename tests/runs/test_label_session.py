@@ -257,7 +257,7 @@ def test_odd_classes_and_paths_stay_text(classes):
     with opened(draw(ARCHIVE, *files), classes=classes) as session:
         for image in session.batch().images:
             session.answer(image, expected[session.path(image).name])
-    assert not any(cell[0] in "=+-@0" for row in rows_of(TABLE) for cell in row.values())
+    assert not any(cell[0] in "=+-@0" for row in rows_of(TABLE) for cell in row.values() if cell != "007.png")
     with opened(ARCHIVE, classes=()) as session:
         assert session.progress().counts == dict.fromkeys(classes, 5)
     assert as_init_reads()[1] == expected
@@ -268,6 +268,22 @@ def test_classes_that_cannot_work_are_refused(archive, classes):
     with pytest.raises(ConfigError), opened(archive, classes=classes):
         pass
     assert sorted(os.listdir(archive)) == sorted(names(40))
+
+
+def test_only_a_name_that_a_spreadsheet_would_change_gets_a_dot():
+    draw(ARCHIVE, "007.png", "IMG_1.png", "2020/1.png", "=a.png")
+    for name in ("008", "1.20"):
+        (ARCHIVE / name).write_bytes(dicom(np.zeros((8, 8), np.uint8)))
+    with opened(ARCHIVE) as session:
+        answer(session, 6)
+    assert {row["path"] for row in rows_of(TABLE)} == {
+        "007.png",
+        "IMG_1.png",
+        "2020/1.png",
+        "./=a.png",
+        "./008",
+        "./1.20",
+    }
 
 
 def test_damaged_files_are_never_shown(archive):

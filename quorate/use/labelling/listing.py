@@ -83,8 +83,13 @@ class PathCells:
         return path_cell(self._listing.folder / "x", self._folder).removesuffix("x")
 
     def cell(self, image: int) -> str:
-        """Return the path from the table's folder, which a spreadsheet leaves as it is."""
+        """Return the path from the table's folder, which a spreadsheet leaves as it is.
+
+        A name that could pass for a number or a formula, such as `007` or `=a.png`, begins with `./`.
+        """
         text = self._way + self._listing.names[image]
+        if text[0].isalnum() and os.path.splitext(text)[1][1:].isalpha():  # the extension makes it text
+            return kept_as_text(f"./{text}").removeprefix("./")
         return kept_as_text(text if self._way or text[0].isalpha() else f"./{text}")
 
     def exact(self, cell: str) -> int | None:
