@@ -154,8 +154,13 @@ def test_captions_and_several_labels_are_refused(name, header, cells, kind):
 def test_a_label_that_the_named_classes_lack_is_refused():
     draw(ARCHIVE, *FILES)
     write("labels.csv", "path,label", [f"{name},{truth(name)}" for name in FILES[:10]])
-    with pytest.raises(ConfigError, match="blue"), opened(ARCHIVE, classes=("amber", "bleu")):
+    with (
+        pytest.raises(ConfigError, match=r"blue.*--exclude labels\.csv --to"),
+        opened(ARCHIVE, classes=("amber", "bleu")),
+    ):
         pass
+    with opened(ARCHIVE, classes=("a", "b"), to=Path("new.csv"), choices=Choices(exclude=("labels.csv",))) as session:
+        assert session.progress().labelled == 0
 
 
 def test_a_named_column_gets_the_answers_of_every_sitting_and_trains():

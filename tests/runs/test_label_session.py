@@ -195,6 +195,27 @@ def test_a_broken_table_is_not_overwritten_and_the_answers_wait(archive, damage)
         assert len(rows_of(TABLE)) == 4
 
 
+def test_a_spreadsheet_that_drops_answers_of_an_earlier_sitting_gets_a_warning(archive):
+    with opened(archive) as session:
+        answer(session, 2)
+        in_the_spreadsheet = TABLE.read_bytes()
+        answer(session, 7)
+    with opened(archive) as session:
+        TABLE.write_bytes(in_the_spreadsheet)
+        answer(session, 1)
+        assert "7" in session.progress().warnings[0]
+
+
+def test_other_patients_get_a_warning_if_the_table_has_the_old_ones():
+    draw(ARCHIVE, *names(40, "IMG_{patient}_{kind}{number}.png"))
+    warned = []
+    for field in ("name:1", "name:2", "name:2"):
+        with opened(ARCHIVE, choices=Choices(roles={"group": (field,)})) as session:
+            answer(session, 3)
+            warned.append("old groups" in {finding.kind for finding in session.findings})
+    assert warned == [False, True, False]
+
+
 def test_answers_wait_while_the_table_is_locked(archive, monkeypatch):
     def refuse(*_):
         raise PermissionError(errno.EACCES, "Permission denied")

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 
 from quorate.data.reading.cells import MISSING, NO_LABEL, valid_name
 from quorate.infra.terminal.formatting import listed
-from quorate.schemas.advice import Flag, advise
+from quorate.schemas.advice import Flag, Flags, advise
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.names import alike
 from quorate.use.labelled.source import model_names
@@ -47,8 +47,13 @@ def settled_classes(named: Sequence[str], usual: Sequence[str], labels: set[str]
     matches = model_names(labels, wanted)
     others = sorted(labels - matches.keys())
     if named and others:
-        hint = advise("name all classes with {}, or leave it out", Flag("classes"))
-        raise ConfigError(f"{listed(list(map(repr, others)))} in {source} is not among the classes", hint=hint)
+        hint = advise("add them to {}", Flag("classes"))
+        if source.lower().endswith(".csv"):
+            anew = Flags(Flag("exclude", source), Flag("to", "FILE.csv"))
+            hint += advise("; or, to label something else, add {}", anew)
+        raise ConfigError(
+            f"{source} has labels that are not among the classes: {listed(list(map(repr, others)))}", hint=hint
+        )
     spelled = {name: label for label, name in sorted(matches.items()) if name not in labels}
     classes = (*(spelled.get(name, name) for name in wanted), *others)
     if len(classes) < 2:

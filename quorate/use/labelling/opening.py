@@ -172,6 +172,9 @@ class _Opening:
             yield Finding("broken table", "if this table has labels, mend it first: " + problem.message, problem.hint)
         if self._stamp and self._table.is_adopted:
             yield note("adopted", f"{name} gets your answers and the column selection; a copy stays as {name}.old")
+        if self._last.groups and self._last.groups != self._record.groups and self._table.values("group"):
+            text = f"{name} still has the patients by {' and '.join(self._last.groups)}, which count as well"
+            yield Finding("old groups", text, "if they were wrong, delete their column and start again")
         if (lost := self._last.answers - count_answers(entries)) > 0:
             text = f"{name} has {counted(lost, 'answer')} fewer than at the end of the last session"
             yield Finding(

@@ -28,7 +28,9 @@ from quorate.schemas.advice import Flag, advise
 from quorate.schemas.validation_errors import shorten
 from quorate.use.labelling.listing import Listing
 
-_NAME_THEM = advise("name the patients with {}, for example", Flag("role", {"group": "name:1"}))
+_NAME_THEM = advise(
+    "name the patients, as in {} or {}", *(Flag("role", {"group": own}) for own in ("name:1", "folder1"))
+)
 
 
 @dataclass(frozen=True)

@@ -182,12 +182,15 @@ class SavedLabels:
         with self._lock:
             lost = self._lost_in(table)
             self._pending = lost | self._pending
+            gone = self._table.entries.keys() - table.entries.keys() - self._pending.keys()
             self._table = table
             self._stamp = stamp
             for image, entry in self._pending.items():
                 table.set(image, entry, self._others(image))
         back = f"; it lacked your last {counted(len(lost), 'answer')}, which it has again" if lost else ""
         kept = f"{self.file.name} was changed by another program: the changes are kept{back}"
+        if gone:
+            kept += f"; {counted(len(gone), 'older answer')} went missing, so undo that change unless you meant it"
         self._notice = kept if stamp else f"{self.file.name} was removed, and is written again with the next answer"
 
     def _lost_in(self, table: LabelTable) -> dict[int, Entry]:
