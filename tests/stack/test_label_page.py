@@ -15,7 +15,9 @@ import pytest
 from PIL import Image
 from playwright.sync_api import expect
 
+from quorate.data.encoding.features import Features
 from quorate.schemas.errors import StoreError
+from quorate.use.labelling import learner
 from quorate.use.labelling.record import Journal
 from tests.stack.browser import WITHIN_S
 from tests.stack.servers import eventually
@@ -224,6 +226,48 @@ def test_a_broken_image_can_only_be_skipped_and_a_crop_is_framed(page, folder):
         look(page)
         image, frame = (page.locator(f"#view {part}").bounding_box() for part in ("img", ".crop"))
         assert frame == pytest.approx(image | {"x": image["x"] + image["width"] / 4, "width": image["height"]}, abs=1)
+
+
+def test_the_page_says_what_it_waits_for_and_takes_answers_while_images_are_encoded(page, tmp_path, monkeypatch):
+    gates = threading.Event(), threading.Event()
+    encode = Features._encode
+    chunks = []
+
+    def gated(features, chunk, **more):
+        assert gates[bool(chunks)].wait()
+        chunks.append(chunk)
+        return encode(features, chunk, **more)
+
+    monkeypatch.setattr(Features, "_encode", gated)
+    monkeypatch.setattr(learner, "FEWEST_CANDIDATES", 12)
+    folder = numbered(tmp_path / "large", 250)
+    (folder / "labels.csv").write_text("path,label\n0.png,amber\n1.png,blue\n")
+    with served(folder, waits=False) as server:
+        try:
+            page.goto(server.url)
+            expect(page.locator("#reason")).to_contain_text("12")
+            expect(page.locator("#encoded")).to_have_text("Encoded 0 of 250.")
+            gates[0].set()
+            name = press(page, "3")
+            assert saved_answers(page, folder)[name] == "green"
+            expect(page.locator("#encoded")).to_contain_text(re.compile(r"Encoded [1-9]\d? of 250\. You can label"))
+        finally:
+            for gate in gates:
+                gate.set()
+        expect(page.locator("#encoding")).to_be_hidden()
+
+
+def test_the_page_asks_for_no_more_labels_while_it_computes_the_accuracy(page, folder, monkeypatch):
+    may_score = threading.Event()
+    monkeypatch.setattr(learner.Learner, "accuracy", lambda *_: may_score.wait() and None)
+    (folder / "labels.csv").write_text("path,label\n0.png,amber\n1.png,blue\n")
+    with served(folder) as server:
+        try:
+            page.goto(server.url)
+            expect(page.locator("#tested")).to_contain_text("computed")
+        finally:
+            may_score.set()
+        expect(page.locator("#tested")).to_contain_text("more labels")
 
 
 FRENCH_2 = {"key": "é", "code": "Digit2"}

@@ -51,11 +51,11 @@ class Served:
 
 
 @contextmanager
-def served(folder: Path, classes: Sequence[str] = CLASSES, size: int = 5) -> Iterator[Served]:
-    """The page of a folder on a free port, with its first batch chosen."""
+def served(folder: Path, classes: Sequence[str] = CLASSES, size: int = 5, *, waits: bool = True) -> Iterator[Served]:
+    """The page of a folder on a free port, with its first batch chosen unless `waits` is off."""
     options = Options(classes=classes, size=size, backbone="tiny")
     with open_session(folder, options, folder.with_name("cache")) as session, page_socket(0) as bound:
-        session.batch()
+        session.batch(None if waits else 0)
         server = make_server(make_app(PageState(session, ["quorate init images"]), SECRET, TICKET))
         server.config.timeout_keep_alive = int(HANGS_S)  # or it closes after 5 s, just when httpx may still send
         thread = threading.Thread(target=server.run, args=([bound],))

@@ -34,6 +34,11 @@ FEWEST_CANDIDATES = 150
 POLL_S = 0.05
 
 
+def fewest_candidates(size: int) -> int:
+    """Return how many open images a batch of this size waits for."""
+    return max(FEWEST_CANDIDATES, 2 * size)
+
+
 class Learner:
     """Makes the batches of an archive.
 
@@ -74,7 +79,7 @@ class Learner:
     def _has_enough(self, status: Statuses, size: int) -> bool:
         count = int((status[self.encoder.images()] == OPEN).sum())
         is_slow = self.encoder.fresh >= self._patience
-        return count >= max(FEWEST_CANDIDATES if is_slow else MOST_SCORED, 2 * size)
+        return count >= max(fewest_candidates(size), 0 if is_slow else MOST_SCORED)
 
     def _without_unreadable(self, status: Statuses, size: int) -> Statuses:
         """The random order passes over a damaged file, whether the encoder has reached it or not."""

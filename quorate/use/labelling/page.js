@@ -277,7 +277,7 @@ function messageFor(picture) {
   if (state.isDone && !link.unsaved.length) return ["No image is left to label.", "Press Ctrl-C in the terminal, and train."];
   if (state.problem) return ["The next images could not be chosen.", state.problem];
   if (state.batch.length || !state.isEncoding) return ["Choosing the next images…", ""];
-  return ["Waiting for more images to be encoded…", `${number(state.encoded)} of ${number(state.images)}`];
+  return ["Encoding images…", `The batch comes when ${number(state.needed)} without a label are encoded.`];
 }
 
 function figureOf({ image, width, height, crop }) {
@@ -360,10 +360,10 @@ function drawProgress() {
   setText("title", `Label ${state.folder}`);
   setText("accuracy", accuracy ? `${percent(accuracy.value)} %` : "");
   setText("interval", accuracy ? `(95 % interval: ${percent(accuracy.low)} to ${percent(accuracy.high)} %)` : "");
-  setText("tested", accuracy ? basis : "It needs more labels.");
+  setText("tested", accuracy ? basis : state.isScoring && labelled ? "It is being computed…" : "It needs more labels.");
   setText("skipped-random", `${counted(state.skippedRandom, "random image")} skipped.${doubt}`);
   setText("counts", `${number(labelled)} labelled and ${number(state.skipped)} skipped, of ${counted(images, "image")}`);
-  setText("encoded", `Encoded ${number(encoded)} of ${number(images)}. You can label meanwhile.`);
+  setText("encoded", `Encoded ${number(encoded)} of ${number(images)}.${batch.size ? " You can label meanwhile." : ""}`);
   Object.assign(byId("encoded-share"), { max: images, value: encoded });
   byId("encoding").hidden = !state.isEncoding;
   setText("problem", state.warnings.join("\n"));

@@ -13,6 +13,7 @@ from typing import Any
 from quorate.infra.terminal.formatting import one_line, path_text, plain
 from quorate.infra.terminal.host_commands import spelled
 from quorate.schemas.errors import QuorateError
+from quorate.use.labelling.learner import fewest_candidates
 from quorate.use.labelling.session import Session
 
 SKIP = -1
@@ -94,7 +95,9 @@ class PageState:
             "random": progress.random,
             "skippedRandom": progress.random_skipped,
             "accuracy": progress.accuracy.model_dump() if progress.accuracy else None,
+            "isScoring": progress.is_scoring,
             "images": progress.images,
+            "needed": min(fewest_candidates(session.size), progress.images),
             "encoded": progress.encoded,
             "isEncoding": progress.is_encoding,
             "problem": self._problem,

@@ -58,6 +58,7 @@ class Progress:
     random: int
     random_skipped: int
     accuracy: Estimate | None
+    is_scoring: bool
     last: int | None
     warnings: tuple[str, ...]
 
@@ -203,6 +204,7 @@ class Session:
         """Return how far the work is, without waiting for anything."""
         encoder = self._learner.encoder
         counts = Counter(entry.label for entry in self._labels.entries().values())
+        is_scoring = self._scoring is not None and not self._scoring.done()
         skipped = counts.pop("", 0)
         names = model_names(counts, self.classes)
         return Progress(
@@ -215,6 +217,7 @@ class Session:
             random=self._random[0],
             random_skipped=self._random[1],
             accuracy=self._accuracy,
+            is_scoring=is_scoring,
             last=next((step.image for step in self._steps[-1:]), None),
             warnings=(*self._labels.warnings, *self._warnings(sorted(counts.keys() - names.keys()))),
         )
