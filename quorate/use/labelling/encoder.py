@@ -27,7 +27,7 @@ from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Model
 from quorate.schemas.objective import DEFAULT_METHODS
-from quorate.use.labelling.batches import ACTIVE, EARLIER, ONE_IN, OPEN, RANDOM, RandomOrder, Statuses
+from quorate.use.labelling.batches import ACTIVE, EARLIER, ONE_IN, OPEN, RANDOM, Mask, RandomOrder, Statuses
 
 MOST_OPEN = 200_000
 """So many images without a label are encoded. With SigLIP, their features take 2 GB of memory."""
@@ -67,7 +67,8 @@ def encoding_order(order: RandomOrder, other: RandomOrder, status: Statuses) -> 
         ranks[images] = np.minimum(ranks[images], step * np.arange(len(images)))
     ranks[np.isin(status, (ACTIVE, RANDOM))] = -1
     images = np.argsort(ranks, kind="stable")[: np.isfinite(ranks).sum()]
-    return images[(status[images] != OPEN) | (np.cumsum(status[images] == OPEN) <= MOST_OPEN)]
+    is_open: Mask = status[images] == OPEN
+    return images[~is_open | (np.cumsum(is_open) <= MOST_OPEN)]
 
 
 class Encoder:

@@ -117,4 +117,5 @@ class Learner:
         classes[list(labels)] = list(labels.values())
         groups = np.unique(self._order.groups[images], return_inverse=True)[1].astype(np.int64)
         features = self.encoder.rows(len(images))
-        return images, Archive(features, *map(torch.from_numpy, (classes[images], groups)), self.encoder.zero_shot)
+        archive = Archive(features, torch.from_numpy(classes[images]), torch.from_numpy(groups), self.encoder.zero_shot)
+        return images, archive
