@@ -397,3 +397,11 @@ def test_three_commands_train_a_model_and_nothing_is_encoded_twice(monkeypatch):
     assert "labels.csv" in Path("site.yaml").read_text()
     with opened(ARCHIVE, backbone=None, model=Wanted("archive")) as session:
         assert len(answer(session, 10)) == 10
+
+
+def test_a_site_reads_the_table_as_it_is():
+    with opened(draw(ARCHIVE, *names(80))) as session:
+        answer(session, 50)
+    assert command("init", "archive", "--site").exit_code == 0
+    checked = command("check", "site.yaml")
+    assert checked.exit_code == 0 and "10 of the 50" in checked.output
