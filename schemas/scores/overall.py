@@ -11,6 +11,9 @@ from quorate.schemas.scores.class_scores import Share
 FEWEST_OF_OWNER, FEWEST_OF_CLASS = 10, 4
 """The independent test images that a warning about an owner or a class needs. A patient or other group counts once."""
 
+WIDE = 0.4
+"""An accuracy whose interval is wider is not shown without it."""
+
 
 class Overall(Frozen):
     """Here each test image counts the same, so a small owner counts little."""
@@ -54,7 +57,7 @@ class Overall(Frozen):
     def needs_counts(self) -> bool:
         """Whether the mean alone would mislead: it is swayed, or it or one of its owners rests on next to nothing."""
         is_tiny = self.units_of_mean < FEWEST_OF_OWNER or min(map(self.units_of, self.images)) < FEWEST_OF_CLASS
-        return is_tiny or self.is_mean_swayed
+        return is_tiny or self.accuracy.high - self.accuracy.low > WIDE or self.is_mean_swayed
 
 
 def has_lost(found: int, before: int, units_per_image: float) -> bool:

@@ -95,6 +95,13 @@ def test_an_own_model_learns_from_chosen_images_and_never_validates_on_them(chan
 
 
 @pytest.mark.slow
+def test_the_score_of_a_few_random_images_comes_with_its_count_and_interval():
+    labelled("a/north", [row._replace(shows="") for row in with_wrong_labels()])
+    overall = run(**FOLDS, rounds={"versions": 1}).details.overall
+    assert f"{overall.right} of 12" in command("report", "r")
+
+
+@pytest.mark.slow
 def test_without_the_column_these_images_lower_the_score():
     two_owners(columns="path,label")
     result = run(**FOLDS)
