@@ -399,6 +399,14 @@ def test_three_commands_train_a_model_and_nothing_is_encoded_twice(monkeypatch):
         assert len(answer(session, 10)) == 10
 
 
+def test_init_does_not_take_the_hidden_record_for_a_table():
+    with opened(draw(ARCHIVE, *names(40)), to=Path("mine.csv")) as session:
+        answer(session, 20)
+    (record,) = Path().glob(".*.json")
+    done = command("init", "mine.csv", "--backbone", "tiny")
+    assert done.exit_code == 0 and record.name not in done.output
+
+
 def test_a_site_reads_the_table_as_it_is():
     with opened(draw(ARCHIVE, *names(80))) as session:
         answer(session, 50)

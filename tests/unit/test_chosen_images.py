@@ -127,6 +127,12 @@ def test_init_takes_the_table_although_most_images_have_no_label(path):
     assert (len(images), images.may_test.sum(), len(set(images.groups)), images.clients) == (20, 4, 20, ())
 
 
+@pytest.mark.parametrize(("labels", "owners"), [(60, 1), (100, 2), (300, 4)])
+def test_init_simulates_an_owner_for_every_ten_images_that_may_test(labels, owners):
+    labelled("a", batches(labels))
+    assert len(decide(Path("a").absolute(), Choices(), CACHE).trial.owners.clients) == owners
+
+
 @pytest.mark.parametrize("knows_patients", ["north", "south"])
 def test_init_reads_the_table_of_each_owner_also_if_only_one_knows_patients(knows_patients):
     for owner, count in (("north", 20), ("south", 15)):

@@ -136,7 +136,8 @@ def _with_owners(data: Data, images: Images, *, by_domain: bool) -> tuple[Data, 
 def _simulated(data: Data, images: Images, shared: Images) -> tuple[Data, Owners]:
     """As many owners as can all be trained and tested. shared: the images that are not held out."""
     units = count_groups(shared.groups) or len(shared)
-    for clients in range(max(1, min(SIMULATED_OWNERS, units // 2)), 0, -1):
+    most = int(shared.may_test.sum()) // TESTABLE if shared.has_chosen else SIMULATED_OWNERS
+    for clients in range(max(1, min(SIMULATED_OWNERS, units // 2, most)), 0, -1):
         params = {"clients": clients, "at_least": min(TESTABLE, units // clients)}
         data = data.model_copy(update={"partition": Choice(name="dirichlet", params=params)})
         owners = owners_of(images, data, seed=0)

@@ -22,8 +22,8 @@ from quorate.infra.disk.file_status import is_file
 from quorate.infra.terminal.formatting import listed, path_text
 from quorate.schemas.errors import DataError
 
-SYSTEM_PREFIXES = ("._", "~$")
-"""How the names of the files begin that macOS and Excel put beside a table."""
+SYSTEM_PREFIXES = (".", "~$")
+"""How the names of the files begin that macOS, Excel and `quorate label` put beside a table."""
 
 FEW_ALIKE, MOST_NAMED = 3, 30
 """Of more tables whose names differ only in numbers, one is named. A line has at most so many names."""
