@@ -216,6 +216,17 @@ def test_other_patients_get_a_warning_if_the_table_has_the_old_ones():
     assert warned == [False, True, False]
 
 
+def test_patients_that_are_named_later_reach_the_table_without_another_answer():
+    draw(ARCHIVE, *names(40, "IMG_{patient}_{kind}{number}.png"))
+    with opened(ARCHIVE, choices=Choices(roles={"group": ("name:1",)})) as session:
+        answer(session, 6)
+    rows = [f"{row['path']},{row['label']},{row['selection']}\n" for row in rows_of(TABLE)]
+    TABLE.write_text("".join(["path,label,selection\n", *rows]))
+    with opened(ARCHIVE, choices=Choices(roles={"group": ("name:2",)})) as session:
+        assert "old groups" not in {finding.kind for finding in session.findings}
+    assert [int(row["group"]) for row in rows_of(TABLE)] == [int(row.split("_")[1]) for row in rows]
+
+
 def test_answers_wait_while_the_table_is_locked(archive, monkeypatch):
     def refuse(*_):
         raise PermissionError(errno.EACCES, "Permission denied")

@@ -99,6 +99,7 @@ class _Opening:
         self._listing = Listing(folder, choices)
         self._stamp = stamp_of(file)
         self._table, self._patients, self._source = self._read(file) if self._stamp else self._new(file)
+        self._had_groups = bool(self._table.values("group"))
         self._table.fill_groups(self._patients.cells)
         self._new_rows = NewRows(self._listing, self._table, self._patients)
         self._paths = PathList(os.path.join(folder, name) for name in self._listing.names)
@@ -172,9 +173,9 @@ class _Opening:
             yield Finding("broken table", "if this table has labels, mend it first: " + problem.message, problem.hint)
         if self._stamp and self._table.is_adopted:
             yield note("adopted", f"{name} gets your answers and the column selection; a copy stays as {name}.old")
-        if self._last.groups and self._last.groups != self._record.groups and self._table.values("group"):
+        if self._last.groups and self._last.groups != self._record.groups and self._had_groups:
             text = f"{name} still has the patients by {' and '.join(self._last.groups)}, which count as well"
-            yield Finding("old groups", text, "if they were wrong, delete their column and start again")
+            yield Finding("old groups", text, "if they were wrong, delete their column and repeat this command")
         if (lost := self._last.answers - count_answers(entries)) > 0:
             text = f"{name} has {counted(lost, 'answer')} fewer than at the end of the last session"
             yield Finding(

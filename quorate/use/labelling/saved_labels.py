@@ -138,11 +138,16 @@ class SavedLabels:
             self._pending[image] = entry
             self._table.set(image, entry, self._others(image))
 
+    def _is_behind(self) -> bool:
+        """Whether the file lacks something. A table of the user stays as it is until the first answer."""
+        lacks_groups = self._table.has_new_groups and not self._table.is_adopted
+        return bool(self._pending) or (lacks_groups if self._stamp else self._is_wanted)
+
     def _has_written(self) -> bool:
         if (stamp := stamp_of(self.file)) != self._stamp:
             self._read_again(stamp)
         with self._lock:
-            if not self._pending and (self._stamp or not self._is_wanted):
+            if not self._is_behind():
                 return True
             text = self._table.text()
             written = dict(self._pending)
@@ -154,6 +159,7 @@ class SavedLabels:
             return False
         with self._lock:
             self._table.is_adopted = False
+            self._table.has_new_groups = False
             self._pending = {image: entry for image, entry in self._pending.items() if written.get(image) != entry}
             if not self._pending:
                 self._journal.clear()

@@ -59,6 +59,7 @@ class LabelTable:
 
     top: the place of the header among the rows. columns: by role. entries: of the images that are not open.
     strangers: the path cells that name no image of the archive. is_adopted: it had no column `selection` yet.
+    has_new_groups: it has groups that its file lacks.
     """
 
     def __init__(self, file: Path, listing: Listing, text: Text, top: int, columns: Mapping[str, int]) -> None:
@@ -67,6 +68,7 @@ class LabelTable:
         self.entries: dict[int, Entry] = {}
         self.strangers: list[str] = []
         self.is_adopted = SELECTION_COLUMN not in columns
+        self.has_new_groups = False
         self._cells = PathCells(listing, file.parent)
         self._text = text
         self._rows = list(text.rows)
@@ -132,6 +134,7 @@ class LabelTable:
     def fill_groups(self, cells: Sequence[str]) -> None:
         """Give each row without a group that of its image. The table gets the column if there are any."""
         if any(cells):
+            self.has_new_groups = any(cells[image] for image in self._places.keys() - self.values("group").keys())
             self._add_column("group")
             for image, place in self._places.items():
                 self._fill(place, {"group": cells[image]})
