@@ -30,8 +30,9 @@ An owner without validation images takes the first. The last is next to zero-sho
 _INNER_CANDIDATES = tuple(product((0.003, 0.0003, 0.03, 0.3), (1.0, 0.0)))
 """More candidates for features with statistics of inner blocks. The others then take only the embedding."""
 
-_FEW = 2048
-"""Up to so many images, features with statistics are solved through their Gram matrix, which is faster."""
+_FEW = 1280
+"""Up to so many images, features with statistics are solved through their Gram matrix. With more images and two
+classes, that would be the slower way."""
 
 _FINALISTS = 2
 """Of each kind, so many candidates go on from the sample to all images."""
