@@ -63,7 +63,8 @@ def text(table: results.Table) -> str:
         for column, *both in zip(columns, own, joint, strict=True):
             at_random = [f"{both[0].labels[-1]:.0f}", f"{100 * both[0].random[:, -1].mean():.1f}"]
             rows.append([column, *at_random, *_cells([both[0]], [both[1]])])
-        rows.append(["**mean**", "", "", *(f"**{cell}**" for cell in _cells(own, joint))])
+        name = f"**mean{WITH_RARE if has_rare_class else ''}**"
+        rows.append([name, "", "", *(f"**{cell}**" for cell in _cells(own, joint))])
     heads = ["set", "labels", "random", "gain: own", "gain: joint", "share: own", "share: joint"]
     return f"{markdown.table(heads, rows)}\n{markdown.stamp(table.where)}"
 

@@ -101,8 +101,9 @@ def new_label_notes(images: Images) -> Iterator[Finding]:
     """The line that says what a given split does with new labels. Not even the random ones enlarge its test."""
     rows = zip(images.selection, images.parts, strict=False)
     if count := sum(bool(selection) and part != "test" for selection, part in rows):
-        text = f"the given split decides the test, so of {counted(count, 'new label')} outside it"
-        yield note("new labels", text + ", only random ones of its patients or near copies can join it")
+        text = f"the given split decides the test, which leaves out {counted(count, 'new label')}"
+        exception = "a random one joins it only if a test image has the same patient or is a near copy"
+        yield note("new labels", f"{text}; {exception}")
 
 
 def _table_of_labels(recipe: Recipe) -> str:
