@@ -57,6 +57,13 @@ def test_a_new_policy_replaces_the_pod(helm):
     assert before == again != after
 
 
+def test_a_budget_may_be_set_on_the_command_line(helm):
+    """Helm passes a fraction as text there."""
+    typed = helm.render(CHART, SITE, "--set", "policy.epsilon=0.5,policy.delta=1e-7")
+    assert given_to_pod(typed).site["policy"] == {"epsilon": 0.5, "delta": 1e-7}
+    assert typed == helm.render(CHART, SITE | {"policy": {"epsilon": 0.5, "delta": 1e-7}})
+
+
 @pytest.mark.parametrize("values", [HOSPITAL, KEY_HOLDER], ids=["site", "key holder"])
 def test_there_is_one_pod_without_a_port_and_it_may_lack_its_invitation(helm, values):
     objects = helm.render(CHART, values)
@@ -129,6 +136,10 @@ def test_advice_runs_the_commands_of_the_site_in_its_pod_and_leaves_those_of_the
         (SITE | {"policy": {"mask": True}}, "mask"),
         (SITE | {"policy": {"masks": "false"}}, "masks"),
         (SITE | {"policy": {"epsilon": 0}}, "epsilon"),
+        (SITE | {"policy": {"epsilon": "0.0"}}, "epsilon"),
+        (SITE | {"policy": {"epsilon": "0,5"}}, "epsilon"),
+        (SITE | {"policy": {"epsilon": "inf"}}, "epsilon"),
+        (SITE | {"policy": {"delta": "0.5"}}, "delta"),
         (SITE | {"siteYaml": {"private": "/tmp"}}, "private"),
         (SITE | {"siteYaml": {"policy": {}}}, "policy"),
         (SITE | {"replicas": 2}, "replicas"),

@@ -2,11 +2,28 @@
 {{ .Values.invitationSecret | default (include "quorate.name" (list . "invitation")) }}
 {{- end }}
 
+{{/* The policy as JSON. `--set` passes a fraction as text, whose range the schema cannot check. */}}
+{{- define "site.policy" -}}
+{{- $policy := deepCopy (.Values.policy | default dict) -}}
+{{- range $key, $value := pick $policy "epsilon" "delta" -}}
+  {{- if kindIs "string" $value -}}
+    {{- $number := float64 $value -}}
+    {{- if le $number 0.0 -}}
+      {{- fail (printf "policy.%s must be a number above 0, not %s" $key $value) -}}
+    {{- else if and (eq $key "delta") (gt $number 0.1) -}}
+      {{- fail (printf "policy.delta must be at most 0.1, not %s" $value) -}}
+    {{- end -}}
+    {{- $_ := set $policy $key $number -}}
+  {{- end -}}
+{{- end -}}
+{{ toJson $policy }}
+{{- end }}
+
 {{/* The `Pod` of quorate/cli/compose/site_pod.py. */}}
 {{- define "site.values" -}}
 {{- $pod := dict "role" .Values.role "invitation" "/invitation" "secret" (include "site.invitationSecret" .) -}}
 {{- if eq .Values.role "site" -}}
-  {{- $_ := set $pod "site" (set (deepCopy .Values.siteYaml) "policy" .Values.policy) -}}
+  {{- $_ := set $pod "site" (set (deepCopy .Values.siteYaml) "policy" (include "site.policy" . | fromJson)) -}}
   {{- if .Values.enrolmentSecret -}}
     {{- $_ = set $pod "enrolment" "/enrolment" -}}
   {{- end -}}
