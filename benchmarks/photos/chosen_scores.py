@@ -54,7 +54,7 @@ def _labelled(photos: Photos, pool: torch.Tensor, seed: int, batches: int) -> di
     """How each labelled image was chosen. The pool is in a random order, which also turns a chosen image random."""
     labels = torch.full_like(photos.y, NO_LABEL)
     selection: dict[int, str] = {}
-    for number, randoms in enumerate(pool.split(RANDOM_PER_BATCH)[:batches]):
+    for number, randoms in enumerate(torch.split(pool, RANDOM_PER_BATCH)[:batches]):
         selection |= dict.fromkeys(randoms.tolist(), RANDOM)
         archive = Archive(photos.x, labels.clone(), torch.arange(len(labels)), photos.zero_shot)
         candidates = torch.tensor([place for place in pool.tolist() if place not in selection])
@@ -76,7 +76,9 @@ def _score_and_truth(name: str, seed: int) -> tuple[float, float]:
         "evaluate": {"alone": False, "personal": False},
     }  # fmt: skip
     result = quorate.run(experiment, verbose=False)
-    return result.accuracy, quorate.evaluate(result, "test.csv").scores.accuracy.value
+    truth = quorate.evaluate(result, "test.csv")
+    assert result.accuracy is not None and isinstance(truth, quorate.Evaluation)
+    return result.accuracy, truth.scores.accuracy.value
 
 
 def _cells(trials: np.ndarray) -> list[str]:
