@@ -46,7 +46,8 @@ def flat_archive(folder: Path, images: int) -> dict[str, str]:
             os.link(file, folder / "archive" / file.name)
     for hidden in (folder / "archive").glob(".labels.csv.*"):
         hidden.unlink()
-    (folder / "archive/labels.csv").write_text("path,label,selection\n" + "".join(f"{own.name},,\n" for own in files))
+    rows = "".join(f"{own.name},,\n" for own in files)
+    (folder / "archive/labels.csv").write_text(f"path,label,selection\n{rows}", encoding="utf-8")
     return {file.name: file.parent.name for file in files}
 
 

@@ -66,7 +66,7 @@ def _labelled(photos: Photos, pool: torch.Tensor, seed: int, batches: int) -> di
 
 def _write(file: str, photos: Photos, selection: dict[int, str]) -> None:
     rows = (f'"{photos.files[i]}",{photos.classes[photos.y[i]]},{word}\n' for i, word in selection.items())
-    Path(file).write_text("path,label,selection\n" + "".join(rows))
+    Path(file).write_text("path,label,selection\n" + "".join(rows), encoding="utf-8")
 
 
 def _score_and_truth(name: str, seed: int) -> tuple[float, float]:
