@@ -1,6 +1,7 @@
 """What `quorate.train` copies into the cache, and what it refuses. tests/runs/test_train.py has the whole runs."""
 
 import csv
+import gc
 import io
 import json
 import re
@@ -414,6 +415,7 @@ def test_memory_does_not_grow_with_the_images() -> None:
     def stream() -> Iterator[Any]:
         for i in range(1_101):
             if i in (100, 1_100):  # Python interns the parts of paths, in a table that it renews at any time
+                gc.collect()  # empties Python's lists of freed tuples, which count as up to 96 kB in use
                 traces = tracemalloc.take_snapshot().filter_traces([tracemalloc.Filter(False, "*pathlib*")]).traces
                 held.append(sum(trace.size for trace in traces))
                 del traces
