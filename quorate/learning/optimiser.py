@@ -1,12 +1,16 @@
-"""SGD, and Adam and AdamW with torch's fused kernels, without torch.optim.
+"""SGD, Adam and AdamW by the functions of `torch.optim`.
 
-torch.optim imports the compiler with its first optimiser, which takes 6 s of CPU time in every worker process; a step
-takes a millisecond. Tests compare the two.
+Its classes import the compiler, which costs every worker process twice as much processor time as importing torch (7.0 s
+against 3.6 s). Its functions do not, and leave the state to us, so that a stack of owners can shrink.
 """
 
 from collections.abc import Iterable
+from itertools import compress
 
 import torch
+from torch.optim.adam import adam
+from torch.optim.adamw import adamw
+from torch.optim.sgd import sgd
 
 from quorate.compute.lasting_threads import stop_if_abandoned
 from quorate.infra import activity
@@ -34,12 +38,11 @@ class Sgd:
     @torch.no_grad()
     def step(self) -> None:
         """Update every parameter that has a gradient."""
-        for p in self.parameters:
-            if p.grad is None:
-                continue
-            if self.weight_decay:
-                p.mul_(1 - self.lr * self.weight_decay)
-            p.sub_(p.grad, alpha=self.lr)
+        used = [p for p in self.parameters if p.grad is not None]
+        sgd(
+            used, _gradients(used), [None] * len(used),
+            lr=self.lr, weight_decay=self.weight_decay, momentum=0.0, dampening=0.0, nesterov=False, maximize=False,
+        )  # fmt: skip
 
 
 class Adam(Sgd):
@@ -55,7 +58,7 @@ class Adam(Sgd):
     ) -> None:  # fmt: skip
         super().__init__(parameters, lr=lr, weight_decay=weight_decay)
         self.betas, self.eps, self.coupled = betas, eps, coupled
-        self.steps = 0
+        self._steps = [p.new_zeros((), dtype=torch.float32) for p in self.parameters]
         self._mean = [torch.zeros_like(p) for p in self.parameters]
         self._square = [torch.zeros_like(p) for p in self.parameters]
 
@@ -68,28 +71,15 @@ class Adam(Sgd):
     @torch.no_grad()
     def step(self) -> None:
         """Update every parameter that has a gradient."""
-        self.steps += 1
-        rows = [row for row in zip(self.parameters, self._mean, self._square, strict=True) if row[0].grad is not None]
-        if not rows:
-            return
-        parameters, means, squares = (list(column) for column in zip(*rows, strict=True))
-        steps = torch.full((), float(self.steps), device=parameters[0].device)  # without a copy to a GPU
-        try:
-            (torch._fused_adam_ if self.coupled else torch._fused_adamw_)(
-                parameters, [p.grad for p in parameters], means, squares, [], [steps] * len(rows),
-                lr=self.lr, beta1=self.betas[0], beta2=self.betas[1], weight_decay=self.weight_decay, eps=self.eps,
-                amsgrad=False, maximize=False,
-            )  # fmt: skip
-        except (AttributeError, TypeError):  # the kernels are private, so a later torch may drop or change them
-            for p, mean, square in zip(parameters, means, squares, strict=True):
-                self._plain_step(p, p.grad, mean, square)
+        has_gradient = [p.grad is not None for p in self.parameters]
+        columns = (self.parameters, self._mean, self._square, self._steps)
+        used, means, squares, steps = (list(compress(column, has_gradient)) for column in columns)
+        (adam if self.coupled else adamw)(
+            used, _gradients(used), means, squares, [], steps,
+            lr=self.lr, beta1=self.betas[0], beta2=self.betas[1], weight_decay=self.weight_decay, eps=self.eps,
+            amsgrad=False, maximize=False, fused=True,
+        )  # fmt: skip
 
-    def _plain_step(self, p: torch.Tensor, grad: torch.Tensor, mean: torch.Tensor, square: torch.Tensor) -> None:
-        if self.coupled:
-            grad = grad + self.weight_decay * p
-        else:
-            p.mul_(1 - self.lr * self.weight_decay)
-        mean.lerp_(grad, 1 - self.betas[0])
-        square.lerp_(grad * grad, 1 - self.betas[1])
-        first, second = (1 - beta**self.steps for beta in self.betas)
-        p.addcdiv_(mean, (square / second).sqrt() + self.eps, value=-self.lr / first)
+
+def _gradients(parameters: list[torch.Tensor]) -> list[torch.Tensor]:
+    return [p.grad for p in parameters if p.grad is not None]

@@ -1,4 +1,6 @@
 import math
+import subprocess
+import sys
 from collections.abc import Callable
 from typing import Literal
 
@@ -29,15 +31,7 @@ def _by_the_papers(w: float, gradient: Callable[[float, int], float], decay: flo
 
 @pytest.mark.parametrize("coupled", [True, False])
 @pytest.mark.parametrize("decay", [0.0, 0.2])
-@pytest.mark.parametrize("kernels", ["there", "gone", "changed"])
-def test_the_optimiser_takes_the_steps_of_the_papers(
-    coupled: bool, decay: float, kernels: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    for name in ("_fused_adam_", "_fused_adamw_"):
-        if kernels == "gone":
-            monkeypatch.delattr(torch, name)
-        elif kernels == "changed":
-            monkeypatch.setattr(torch, name, lambda other_arguments: None)
+def test_the_optimiser_takes_the_steps_of_the_papers(coupled: bool, decay: float) -> None:
     start = [-1.5, -0.2, 0.0, 0.7, 3.0]
     ours = nn.Parameter(torch.tensor(start, dtype=torch.float64))
     optimiser = Adam([ours], lr=0.01, betas=(0.9, 0.98), eps=1e-6, weight_decay=decay, coupled=coupled)
@@ -62,6 +56,20 @@ def test_sgd_takes_the_steps_of_torch(decay: float) -> None:
             ((parameter - t / 10) ** 4).sum().backward()
             optimiser.step()
     assert ours.tolist() == pytest.approx(theirs.tolist(), abs=1e-12)
+
+
+@pytest.mark.slow
+def test_no_step_imports_the_compiler() -> None:
+    program = (
+        "import sys, torch\n"
+        "from quorate.learning.optimiser import Adam, Sgd\n"
+        "p = torch.ones(2, requires_grad=True)\n"
+        "p.sum().backward()\n"
+        "for optimiser in (Sgd([p], lr=0.1), Adam([p], lr=0.1), Adam([p], lr=0.1, coupled=False)):\n"
+        "    optimiser.step()\n"
+        "sys.exit('torch._dynamo' in sys.modules)\n"
+    )
+    subprocess.run([sys.executable, "-c", program], check=True)
 
 
 def test_a_parameter_without_gradient_stays() -> None:
