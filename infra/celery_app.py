@@ -69,8 +69,8 @@ class TaskHandler(Protocol):
     def accepts(self, text: str, signatures: str) -> bool:
         """Whether the task has the signature that this worker demands."""
 
-    def handle(self, text: str, sender: str) -> bool:
-        """Do a task, given as JSON; return whether this process can take another one. sender: the loop's version."""
+    def handle(self, text: str) -> bool:
+        """Do a task, given as JSON; return whether this process can take another one."""
 
     def failure(self) -> TaskFailed | None:
         """Called once after `handle`: why the task has failed, or None."""
@@ -241,7 +241,7 @@ class _Execute(Task):  # type: ignore[misc]
         handler = self.app.handler
         if not handler.accepts(text, self.request.get("signatures") or ""):
             raise TaskFailed("refused: the task has no valid signature")
-        can_go_on = handler.handle(text, self.request.get("quorate") or "")
+        can_go_on = handler.handle(text)
         failed = handler.failure()
         if not can_go_on:
             exit_after_task(self.request.id, failed)

@@ -4,7 +4,6 @@ from typing import Literal, Self
 
 from pydantic import Field, ValidationError
 
-from quorate.schemas import releases
 from quorate.schemas.base import Frozen
 
 Work = Literal[
@@ -34,16 +33,9 @@ class Activity(Frozen):
     def __str__(self) -> str:
         return self.work if self.percent is None else f"{self.work}, {self.percent} %"
 
-    def to_heartbeat(self, sender: str | None = None) -> str:
-        """The note for a loop of this version (see `to_loop`). An older one cannot read a note with anything new."""
-        if releases.TIME_LEFT.is_known_to(sender):
-            return self.model_dump_json()
-        is_new = self.work in ("loading the backbone", "uploading")
-        return "" if is_new else self.model_dump_json(exclude={"left_s"})
-
     @classmethod
     def in_heartbeat(cls, note: str) -> Self | None:
-        """The activity that a heartbeat names; None if it has none that this release knows."""
+        """The activity that a heartbeat names; None if it has none."""
         try:
             return cls.model_validate_json(note)
         except ValidationError:

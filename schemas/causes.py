@@ -2,7 +2,7 @@
 
 Code decides on these values. Messages, decisions and journals hold sentences instead, because every release must be
 able to read them. So each value is its sentence, in which `{}` stands for any text. `words` writes the sentence, and
-`classify` reads it. Never reword one: stored runs and older workers still use it.
+`classify` reads it. Never reword one: stored runs still use it.
 """
 
 import re
@@ -75,36 +75,7 @@ class Cause(Sentence):
     DISK_FULL = "{}" + messages.DISK_FULL
     QUOTA_USED = "{}" + messages.QUOTA_USED
     KEY_EXPIRED = "{}" + messages.KEY_EXPIRED
-    DOWNLOAD_REFUSED = "GET answered 400"  # what workers up to 0.34 make of an expired key
-    UPLOAD_REFUSED = "PUT answered 400"
     WITH_ADVICE = "{})"  # any other error that ends with its cure in brackets
-    OTHER = "{}"
-
-
-class OlderWorker(Sentence):
-    """How a worker of an earlier release says that it does not know a setting, or refuses a run."""
-
-    NO_AUTO_PRECISION = "open_clip: precision: Input should be 'fp32', 'bf16' or 'fp16'{}"
-    NO_INT8 = "open_clip: precision: Input should be 'fp32', 'bf16', 'fp16' or 'auto'{}"
-    NO_REDUCED_DECODING = "open_clip: unknown key 'reduced_decoding'{}"
-    NO_TOWER_INSPECTION = "open_clip: unknown key 'inspect_tower'{}"
-    NO_THRESHOLDS = "the setting is not understood: experiment.evaluate.thresholds{}"
-    NO_NARROW_PRESET = "fedclip: preset: Input should be 'default' or 'paper'{}"
-    NO_GATE_WIDTH = "fedclip: unknown key 'hidden'{}"
-    NO_TRAINING_ERROR = "fedclip: unknown key 'track_error'{}"
-    NO_AUTO_GATE_WIDTH = "fedclip: hidden: Input should be a valid integer{}"
-    NO_CCA = "no methods plugin 'cca'{}"
-    NO_PENALTY_UNIT = "{}: unknown key 'penalty_unit'{}"
-    UNKNOWN_KEY = "the setting is not understood: unknown key{}"
-    UNKNOWN_BACKBONE_KEY = "open_clip: unknown key{}"
-    NAMES_ITS_VERSION = "the run uses {} this worker uses {}"
-    OTHER_VERSION = "the run uses {}"
-
-    # Up to release 0.5, a refusal had no flag of its own.
-    SENDS_ONLY = "this site sends only {}"
-    NEEDS_SUMS = "this site needs sums of {}"
-    ENROLLED_ELSEWHERE = "this site is enrolled with {}"
-    NO_TOKEN = "site.yaml has no token for {} {}"
     OTHER = "{}"
 
 

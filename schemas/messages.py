@@ -6,18 +6,17 @@ that an older Quorate accepts the message.
 
 import operator
 from collections.abc import Sequence
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 from pydantic import BaseModel, Field, SecretStr, StringConstraints, ValidationError, field_serializer
 
 from quorate.old_paths import keep_released_names
-from quorate.schemas import releases
 from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire, canonical, digest
 from quorate.schemas.exposure import Digests, Notice
 from quorate.schemas.image_changes import ChangesByVersion
 from quorate.schemas.privacy import Protection, SealedSeed
 from quorate.schemas.scores._doubt import Margins, PooledDoubt
-from quorate.schemas.scores._paired import BY_AUC, Asked, Paired
+from quorate.schemas.scores._paired import Asked, Paired
 from quorate.schemas.scores.benefit import Baselines
 from quorate.schemas.scores.class_scores import ClassNumber, Predictions
 from quorate.schemas.scores.noisy import NoisyCounts
@@ -43,8 +42,6 @@ KEY_EXPIRED = "the S3 key that signed the URL has expired or was revoked"
 """How the failure of a task ends whose grants have died with their key."""
 VISITORS = "visitors"
 """The group of held-out owners, if the method has a model for them."""
-REVISION = "+2"
-"""Follows the version of a loop that knows more than that release: for 0.3.0, the predictions."""
 
 _OWN_MODEL, _EARLIER = "own_model", "earlier"
 """Inputs and outputs of an evaluation (see `Task`)."""
@@ -312,45 +309,9 @@ class TaskFailure(Frozen):
     pending: bool = Field(default=False, exclude_if=operator.not_)
 
 
-def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
-    """The message as JSON without defaults, and without fields that the loop does not know yet, which it would refuse.
-
-    sender: the loop's version; None: this version; empty: one before 0.2, which does not say.
-    """
-    new: dict[str, Any] = {}
-    of_results: dict[str, Any] = {}
-    unknown = {"labels": {"__all__": {"unknown"}}}
-    if not releases.RECALLS.is_known_to(sender) and any(own.recalls for own in getattr(message, "results", ())):
-        by_recall = {"own_images", "other_owners", "recall_earlier"}  # it would take them for accuracies
-        of_results = {"recalls": True, "pooled_recalls": True, "baselines": True, "comparisons": by_recall}
-    if not releases.VISITOR_COUNTS.is_known_to(sender):
-        of_results |= {"doubt": {"folds"}, "visitors": True}
-    if not releases.UNKNOWN_LABELS.is_known_to(sender):
-        counts = ("predictions", "zero_shot_predictions", "validation_predictions", "personal_predictions")
-        of_results |= dict.fromkeys(counts, unknown)
-        of_results.setdefault("comparisons", set(BY_AUC.values()))
-    if not releases.GROUPED_DOUBT.is_known_to(sender):
-        pairs = {"grouped_pairs"}
-        of_results["doubt"] = {"folds": True, "repeats": True, "validation": pairs, "test": pairs}
-    if not releases.FLAGS.is_known_to(sender):
-        of_results |= {"doubt": True, "margins": True}
-    if not releases.COMPARISONS.is_known_to(sender):
-        of_results |= {"comparisons": True, "class_changes": True, "own_model": True}
-        of_results["predictions"] = {"grouped_pairs": True, **unknown}
-    if not releases.PREDICTIONS.is_known_to(sender):
-        of_results |= {"predictions": True, "zero_shot_predictions": True, "baselines": True}
-    elif not releases.HISTOGRAMS.is_known_to(sender):
-        of_results |= {"predictions": {"histograms", "grouped_pairs"}, "zero_shot_predictions": {"histograms"}}
-        of_results["baselines"] = True
-    if not releases.REFUSALS.is_known_to(sender):
-        new |= {"refused": True, "pending": True}
-    if not releases.DEVICE.is_known_to(sender):
-        new["device"] = True
-    if not releases.UNREADABLE.is_known_to(sender):
-        new["unreadable"] = of_results["unreadable"] = True
-    if of_results:
-        new["results"] = {"__all__": of_results}
-    return message.model_dump_json(exclude_defaults=True, exclude=new)
+def to_loop(message: Manifest | TaskFailure) -> str:
+    """The message as JSON without defaults."""
+    return message.model_dump_json(exclude_defaults=True)
 
 
 class Split(Frozen):

@@ -172,7 +172,7 @@ class Process:
         log.warning("discarded a task without a valid signature", hint=hint)
         return False
 
-    def handle(self, text: str, sender: str = "") -> bool:
+    def handle(self, text: str) -> bool:
         """Execute one task, which reports to the stream of its run. Whether this process can take another task."""
         try:
             logs.bind_task(task := read_message(text))
@@ -183,7 +183,7 @@ class Process:
         worker = self._ready()
         worker.may_leave_gpu = len(set(self.gpus)) <= 1 and self._has_failed_lately(self.child)
         with self._device.used_by(worker, run) if self._device else contextlib.nullcontext():
-            worker.handle(text, sender)
+            worker.handle(text)
         if self.terms:
             self.terms.announce(read().state_url)
         if worker.fault:
@@ -298,7 +298,7 @@ def main(
     app = make_app(settings.bus_url, process)
     check_broker(app)  # Celery itself would retry forever
     if process.is_confined:
-        process.send_event("worker-online")  # the relay takes a claim without events for that of an older worker
+        process.send_event("worker-online")  # so that `status` knows its protocol as soon as it has the claim
     with claim:
         if site and process.is_confined:  # only with the claim is it clear that these are the site's data
             announce_classes(settings.state_url, site, checked, classes, objective)

@@ -24,9 +24,6 @@ from quorate.schemas.messages import STARTING, Task, TaskReference, task_label
 from quorate.schemas.rounds import stretched
 from quorate.schemas.run_records import OpenTask
 
-SENDER = __version__
-"""Tells workers which fields this loop understands (see `to_loop`)."""
-
 KILL_AFTER_S = 10
 """Seconds from the soft time limit, after which a task can still report, to the hard one, which kills its process."""
 
@@ -101,7 +98,7 @@ class CeleryBus:
                 time_limit=soft + KILL_AFTER_S,
                 retry=False,
                 ignore_result=True,
-                headers={"quorate": SENDER} | signatures,  # older workers ignore them
+                headers={"quorate": __version__} | signatures,  # a worker of another protocol may name it
             )
         except (OperationalError, ConnectionError, TimeoutError) as e:
             if is_permanent(e.__cause__):

@@ -9,7 +9,6 @@ from contextlib import AbstractContextManager, suppress
 from contextvars import ContextVar
 
 from quorate.infra.state_store.stream import StreamWriter
-from quorate.schemas import releases
 from quorate.schemas.base import set_to
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.messages import ClientResult, Manifest, Task, to_loop
@@ -30,14 +29,10 @@ def early_manifest(task: Task, worker: str, results: Sequence[ClientResult]) -> 
     )  # fmt: skip
 
 
-def send_early(manifest: Manifest, stream: StreamWriter, sender: str | None) -> None:
-    """Send an early manifest if the loop knows them. sender: as for `to_loop`.
-
-    A failure must not end the task, whose answer has the same scores.
-    """
+def send_early(manifest: Manifest, stream: StreamWriter) -> None:
+    """Send an early manifest. A failure must not end the task, whose answer has the same scores."""
     with suppress(QuorateError, OSError):
-        if sender is None:
-            if listener := _listener.get():
-                listener(Manifest.model_validate_json(to_loop(manifest)))
-        elif releases.EARLY_SCORES.is_known_to(sender):
-            stream.append(manifest.run, "manifest", to_loop(manifest, sender))
+        if listener := _listener.get():
+            listener(Manifest.model_validate_json(to_loop(manifest)))
+        else:
+            stream.append(manifest.run, "manifest", to_loop(manifest))

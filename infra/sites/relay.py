@@ -21,11 +21,10 @@ from quorate.infra.access.redis_users import RedisUsers
 from quorate.infra.access.signatures import POOL
 from quorate.infra.celery_app import make_app
 from quorate.infra.settings import Settings, touch_heartbeat
-from quorate.infra.sites.events import EVENTS, HEARTBEAT_S, SiteEvent, append_event, read_event
+from quorate.infra.sites.events import EVENTS, read_event
 from quorate.infra.sites.joining import JOIN, NewKey
-from quorate.infra.sites.monitor import SILENT_S, Monitor
-from quorate.infra.state_store.redis_state import client, key
-from quorate.infra.state_store.state import claim_name
+from quorate.infra.sites.monitor import Monitor
+from quorate.infra.state_store.redis_state import client
 from quorate.infra.state_store.stream import START
 from quorate.schemas.errors import ConfigError, StoreError
 
@@ -33,7 +32,6 @@ STEP_S = 0.2
 STEPS_PER_CHECK = 5
 EVENTS_PER_STEP = 20
 """The most events that are taken from one site at a time, so that it cannot hold up the others."""
-OLD_WORKER = "before-0.6"
 
 log = structlog.get_logger()
 
@@ -47,9 +45,8 @@ class Relay:
         self._users = RedisUsers(settings, cache(log.warning))  # each warning once
         self._redis: Any = client(settings.state_url, retries=0)  # `run` tries again, and notices a failover
         self._app = make_app(settings.bus_url)
-        self._started, self._next_beat = f"{self._users.now_ms()}-0", time.monotonic() + SILENT_S
+        self._started = f"{self._users.now_ms()}-0"
         self._read: dict[str, str] = {}
-        self._heard: set[str] = set()
 
     def run(self) -> NoReturn:
         """Work until a signal arrives, and connect again after an outage."""
@@ -93,9 +90,6 @@ class Relay:
                 self._read[site] = id
                 if event := read_event(fields):
                     monitor.publish(site, event)
-                    if event.worker != OLD_WORKER:
-                        self._heard.add(site)
-        self._beat_for_old_workers()
         monitor.serve()
 
     def _take_key(self, site: str, fields: dict[str, str]) -> None:
@@ -116,14 +110,3 @@ class Relay:
         self._users.update({site: member})
         self._users.disconnect(site)  # connections outlive the invitation's password
         log.info("site joined", site=site)
-
-    def _beat_for_old_workers(self) -> None:
-        """Workers before 0.6 send no events, but they renew their claim."""
-        now = time.monotonic()
-        if now < self._next_beat:
-            return
-        self._next_beat = now + HEARTBEAT_S
-        for site, member in self._keys.current().members.items():
-            may_be_old = not member.invited_as and site not in self._heard
-            if may_be_old and self._redis.exists(key(claim_name(site), "lease")):
-                append_event(self._redis, site, SiteEvent(type="worker-heartbeat", worker=OLD_WORKER))

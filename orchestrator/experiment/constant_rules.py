@@ -5,7 +5,6 @@ Workers before 0.31 repeat them in every update, so all sums of such a run must 
 
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
 from quorate.schemas.presets import has_narrow_preset
 
@@ -28,14 +27,6 @@ def sums_constants(plan: Plan) -> bool:
 def weights_by_images(plan: Plan) -> bool:
     """Whether an owner counts in a sum by its training images, and not as one."""
     return plan.method.traits.incremental or (plan.uses_weights and not plan.method.weights_owners_equally)
-
-
-def check_owners(plan: Plan, owners: int) -> None:
-    """Raise ConfigError if constants are repeated, and a round could do without one of so many owners."""
-    repeats = plan.has_masked_constants and not plan.constants_once
-    if repeats and plan.versions and owners > plan.experiment.rounds.floor:
-        message = "with sites before 0.31, a round without one owner would reveal that owner's mean feature"
-        raise ConfigError(message, hint=f"upgrade all sites, or set rounds.floor, quorum and in_flight to {owners}")
 
 
 def against_late_site(plan: Plan, agreed: Setting) -> str:

@@ -7,7 +7,7 @@ With `evaluate.error_rate`, the validation images stay out of the folds, and all
 `start_from` half of them do, and the others help to choose the settings. `masked_folds` has the rule on rare classes.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable
 
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Description, Split
@@ -50,13 +50,8 @@ def against_auto(experiment: Experiment, owners: Collection[Split], classes: int
     return too_large_for_folds(images=images, classes=classes, owners=training, has_inner_blocks=inner)
 
 
-def against_folds(experiment: Experiment, sites: Iterable[Description], older: Sequence[str], classes: int) -> str:
-    """Return why a run that begins must do without `use_all_labels`; empty if it need not.
-
-    older: the sites whose workers do not know a key of the experiment.
-    """
-    if older and experiment.use_all_labels:
-        return f"{', '.join(older)} must be upgraded for use_all_labels"
+def against_folds(experiment: Experiment, sites: Iterable[Description], classes: int) -> str:
+    """Return why a run that begins must do without `use_all_labels`; empty if it need not."""
     is_large = experiment.sites and experiment.model.inner_blocks and has_masked_folds(experiment)
     if is_large and classes > MOST_MASKED_CLASSES:
         return f"with masks and inner blocks, the folds of more than {MOST_MASKED_CLASSES} classes are too large"

@@ -13,8 +13,6 @@ from quorate.schemas.names import reading, unknown_names
 
 MOST_NAMED = 8
 
-OLD_WORKER = "its worker is too old for this run with several labels: upgrade it to Quorate 0.19 or later"
-
 CURES = "lower rounds.floor, or ask the sites that record them for `share_lone_labels: true` in their policy"
 CURES_IN_SIMULATION = "lower rounds.floor, or leave out secure_aggregation"
 
@@ -65,11 +63,6 @@ def warnings(agreed: Setting) -> Iterable[str]:
     for start in range(0, len(labels), MOST_NAMED):
         names = ", ".join(labels[start : start + MOST_NAMED])
         yield f"the run does not learn {names}: {_cause(experiment)} ({_cures(experiment)})"
-
-
-def against_worker(experiment: Experiment, site: Description) -> str:
-    """Return why the worker of a site cannot train several labels with this method; empty if it can."""
-    return OLD_WORKER if experiment.is_logistic_on_labels and site.recorded is None else ""
 
 
 def against_late_site(agreed: Setting, sites: Collection[Description], late: Description) -> str:

@@ -14,7 +14,6 @@ from math import inf
 
 from quorate.orchestrator.experiment.fold_rules import WITHOUT_ALL_LABELS, has_masked_folds
 from quorate.orchestrator.experiment.label_rules import exposed_labels
-from quorate.schemas import releases
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.exposure import FEW
 from quorate.schemas.messages import Description
@@ -132,8 +131,5 @@ def _in_every_fold(experiment: Experiment, classes: Sequence[str]) -> str:
 
 def _silence(sites: Iterable[Description]) -> str:
     """The end of a reason, which names the sites that do not say which classes fill their folds."""
-    silent = [site for site in sites if site.filled_folds is None and _owners([site])]
-    older = [site.site or "the pool" for site in silent if not releases.FILLED_FOLDS.is_known_to(site.release)]
-    strict = [site.site or "the pool" for site in silent if releases.FILLED_FOLDS.is_known_to(site.release)]
-    causes = {f"must be upgraded to {releases.FILLED_FOLDS.release}": older, "must allow policy.per_class": strict}
-    return "".join(f"; {first_names(names, MOST_NAMED)} {cure} to count" for cure, names in causes.items() if names)
+    silent = [site.site or "the pool" for site in sites if site.filled_folds is None and _owners([site])]
+    return f"; {first_names(silent, MOST_NAMED)} must allow policy.per_class to count" if silent else ""

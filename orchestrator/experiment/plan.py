@@ -43,7 +43,6 @@ class Plan:
     latency: Latency
     presence: Presence
     transforms: tuple[Transform, ...]
-    has_older_workers: bool = False
     members: frozenset[str] = frozenset()
     least_for_folds: int = 0
 
@@ -56,7 +55,7 @@ class Plan:
 
     def against_folds(self, sites: Collection[Description], classes: int) -> str:
         """Return why a run that begins with these sites must do without the folds that it asks for; else empty."""
-        if reason := fold_rules.against_folds(self.experiment, sites, (), classes):
+        if reason := fold_rules.against_folds(self.experiment, sites, classes):
             return reason
         has_same_members = self._with_members(sites).straggler_policy.has_same_members
         return masked_folds.against_sites(self.experiment, sites, has_same_members=has_same_members)
@@ -120,7 +119,7 @@ class Plan:
         """The unit that a new run chooses for the method's penalty, if the experiment names none."""
         method = self.method.unwrapped
         is_wanted = isinstance(method, PenalisedTraining) and method.takes_step_unit(self.experiment)
-        return "step" if is_wanted and not self.has_older_workers else None
+        return "step" if is_wanted else None
 
     @property
     def has_masked_constants(self) -> bool:
@@ -130,17 +129,12 @@ class Plan:
     @property
     def constants_once(self) -> bool:
         """Whether a new run lets these enter only its first sum (see `constant_rules`)."""
-        return self.has_masked_constants and not self.has_older_workers
+        return self.has_masked_constants
 
     @property
     def first_setting(self) -> Setting:
         """What workers must understand before the run has agreed on classes and a backbone."""
         return Setting(experiment=self.experiment, penalty_unit=self.penalty_unit, constants_once=self.constants_once)
-
-    def reduced_to(self, setting: Setting) -> Self:
-        """Return the plan whose first setting does without the same as this one."""
-        has_lost = (setting.penalty_unit, setting.constants_once) != (self.penalty_unit, self.constants_once)
-        return replace(self, experiment=setting.experiment, has_older_workers=self.has_older_workers or has_lost)
 
     @property
     def warnings(self) -> list[str]:

@@ -5,17 +5,13 @@ from collections.abc import Collection, Mapping
 from quorate.api.findings import Findings
 from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced, announced_objectives, announced_terms
-from quorate.infra.sites.status import SiteStatus, site_statuses
+from quorate.infra.sites.status import site_statuses
 from quorate.infra.terminal.formatting import listed
-from quorate.orchestrator.monitoring.actions import actions
-from quorate.schemas import releases, worker_needs
 from quorate.schemas._site_classes import SiteClasses, lone_class_warnings, overview, unknown_class
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
-from quorate.schemas.experiment import Experiment, Setting
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import IN_WORDS, Objective
-from quorate.schemas.privacy import SPLIT_NUMBERS
 from quorate.schemas.site_terms import SiteTerms, obstacles
 
 _MAIN_LINES = 3
@@ -46,18 +42,8 @@ def check_sites(experiment: Experiment, findings: Findings, *, is_new_run: bool 
     for status in statuses:
         if status.state == "online":
             findings.add_fact(", ".join(filter(None, (f"{status.name} is online", status.version, status.device))))
-            if not status.version and experiment.switches.names_defaults:
-                findings.warnings.append(f'{status.name} runs a release before 0.6; one of 0.3 needs `defaults: "0.3"`')
         elif absence := _ABSENCES.get(status.state):
             findings.warnings.append(f"{status.name} {absence}")
-        for upgrade in actions({}, {status.name: status.version}):
-            needs = worker_needs.obstacles(Setting(experiment=experiment), status.version)
-            keys = [need.name for need in needs if status.role == "site"]
-            effect = f"is too old for {', '.join(keys)}, and will refuse the run" if keys else "has an older release"
-            findings.warnings.append(f"{status.name} {effect}; its owner should {upgrade.text}")
-    if warning := _about_older_numbers(experiment, statuses):
-        findings.warnings.insert(0, warning)
-        findings.urgent.add(warning)
     _compare_objectives(experiment, announced_objectives(environment, set(experiment.sites) & set(sites)), findings)
     _compare_classes(experiment, announced(environment, set(experiment.sites) & set(sites)), findings)
     if not experiment.evaluate.all_images:
@@ -71,23 +57,6 @@ def checked_sites(experiment: Experiment) -> Findings:
     if findings.problems:
         raise findings.problems[0]
     return findings
-
-
-def _about_older_numbers(experiment: Experiment, statuses: Collection[SiteStatus]) -> str:
-    """Return a warning if the masked sums will show single owners because of older releases; else nothing."""
-    document = experiment.model_dump(mode="json")
-    splitting = []
-    rounding = []
-    for status in statuses:
-        run_of_its_release = StartedEvent(experiment=document, code_version=status.version)
-        if run_of_its_release.has_split_numbers:
-            splitting.append(status.name)
-        elif run_of_its_release.has_coarse_numbers and status.role == "site":
-            rounding.append(status.name)
-    cure = f"first upgrade {listed([*splitting, *rounding])} to Quorate {releases.FULL_PRECISION.release}"
-    if splitting:
-        return f"a new run {SPLIT_NUMBERS} ({cure})"
-    return f"this run will get rounded numbers from older workers, so {COARSE_NUMBERS} ({cure})" if rounding else ""
 
 
 def _compare_terms(

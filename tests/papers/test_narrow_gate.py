@@ -12,7 +12,6 @@ from quorate.learning.method import INNER, Client, Examples, State
 from quorate.learning.methods.fedclip import FedClip
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
-from quorate.orchestrator.engine.effects.older_workers import refusal
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data, SiteData
@@ -158,7 +157,3 @@ def test_a_site_that_refuses_inner_blocks_sends_no_moments():
 def test_hidden_is_refused_where_it_would_do_nothing():
     with pytest.raises(ConfigError, match="hidden is only for preset narrow"):
         joint(method={"name": "fedclip", "params": {"hidden": 4}})
-
-
-def test_a_site_of_0_22_is_told_the_cure():
-    assert "upgrade it, or set method.params" in refusal("fedclip: preset: Input should be 'default' or 'paper'")

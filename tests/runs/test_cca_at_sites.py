@@ -15,13 +15,10 @@ from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.infra.terminal.formatting import percent
 from quorate.learning.linear import cca
 from quorate.learning.methods.cca import GAINS, TRAIN, VAL, Cca
-from quorate.orchestrator.engine.effects.older_workers import refusal
 from quorate.orchestrator.experiment.loader import plan
 from quorate.reports import short_report
 from quorate.schemas.decisions import SETTLED
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Setting
-from quorate.schemas.worker_needs import obstacles
 from tests.support.four_sites import FOUR
 from tests.support.hospitals import Federation, Trouble
 from tests.support.objectives import command
@@ -171,11 +168,6 @@ def test_a_site_with_very_few_test_images_is_named_beside_the_recall_of_the_othe
     others = fmean(own.final["mean"].value for name, own in report.retrieval.owners.items() if name != "east")
     (said,) = (said for said in short_report.worries(report) if "east" in said)
     assert "too high" in said and percent(others) in said
-
-
-def test_an_older_site_is_told_what_it_lacks():
-    assert [need.name for need in obstacles(Setting(experiment=joint()), "0.37.0")] == ["method cca"]
-    assert "upgrade it" in refusal("no methods plugin 'cca' (there are: fedavg)")
 
 
 @pytest.mark.parametrize("masks", [False, True])

@@ -14,8 +14,7 @@ from quorate.orchestrator.experiment.fold_rules import against_folds
 from quorate.orchestrator.experiment.loader import parse_experiment, plan
 from quorate.orchestrator.storage.model_lookup import Wanted, in_store
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Setting, SiteData
-from quorate.workers.execution.resources import Resources
+from quorate.schemas.experiment import SiteData
 from quorate.workers.governance.approvals import Approvals, as_agreed, experiment_hash
 from quorate.workers.scoring import alone
 from tests.support import late_site
@@ -207,7 +206,7 @@ def test_with_masks_an_empty_fold_at_one_site_makes_all_keep_their_split(tmp_pat
 @pytest.mark.parametrize(("classes", "is_too_large"), [(12, False), (13, True)])
 def test_masked_folds_of_many_classes_with_inner_blocks_are_too_large(classes, is_too_large):
     asked = experiment(model={"inner_blocks": True}, secure_aggregation=True, **ALL_LABELS)
-    obstacle = against_folds(asked, [], [], classes)
+    obstacle = against_folds(asked, [], classes)
     assert ("more than 12 classes are too large" in obstacle) == is_too_large
 
 
@@ -229,46 +228,6 @@ def test_an_approval_without_the_key_keeps_the_split_and_one_that_is_revoked_sto
     approvals.revoke(experiment_hash(asked))
     report = federation.run("after", **keys | {"rounds": ROUNDS | {"versions": 3}}).report
     assert report.version == 2 and "no longer allows cross-validation" in " ".join((report.reason, *report.warnings))
-
-
-def test_with_a_site_of_an_earlier_release_all_keep_their_split(tmp_path, monkeypatch):
-    read, send, first = Resources.read_setting, Federation.send, {}
-
-    def as_in_0_9(resources, ref) -> Setting:
-        if resources.site.name == "south":
-            Setting.model_validate_json(resources.blobs.get(ref).replace(b"use_all_labels", b"unknown_key"))
-        return read(resources, ref)
-
-    def first_one_last(federation, task, site):
-        """North gets its first task a second time, after the one that replaces it."""
-        send(federation, task, site)
-        first.setdefault(site, task)
-        if task.task_id == "v0-describe-again-north":
-            send(federation, first[site].model_copy(update={"attempt": 2}), site)
-
-    monkeypatch.setattr(Resources, "read_setting", as_in_0_9)
-    monkeypatch.setattr("quorate.workers.execution.failures.__version__", "0.9.0")
-    monkeypatch.setattr(Federation, "send", first_one_last)
-    outcome = Federation(tmp_path).run(evaluate={"alone": False}, **AT_SITES)
-    assert outcome.report.status == "finished" and images_tested(outcome) == {"north": 6, "south": 6}
-    loss = "all owners keep the plain split, without folds"
-    assert outcome.report.warnings == (f"{loss}: south must be upgraded for use_all_labels",)
-
-
-def test_a_site_that_does_not_know_tuning_images_takes_part_and_keeps_its_folds(tmp_path, monkeypatch):
-    read = Resources.read_setting
-
-    def as_in_0_18(resources, ref) -> Setting:
-        if resources.site.name == "south":
-            Setting.model_validate_json(resources.blobs.get(ref).replace(b"tuning_images", b"unknown_key"))
-        return read(resources, ref)
-
-    monkeypatch.setattr(Resources, "read_setting", as_in_0_18)
-    monkeypatch.setattr("quorate.workers.execution.failures.__version__", "0.18.0")
-    outcome = Federation(tmp_path).run(evaluate={"alone": False, "tuning_images": 512}, **AT_SITES)
-    report, notes = outcome.report, [event.facts["text"] for event in outcome.events if event.event == "noted"]
-    assert "own models are tuned on all images: south must be upgraded for evaluate.tuning_images" in notes
-    assert report.cross_validated and set(report.ledger) == {"north", "south"} and not report.warnings
 
 
 @pytest.mark.slow

@@ -19,9 +19,7 @@ from quorate.data.splitting.owners import read_owners
 from quorate.learning.inference.adapter_file import read_adapter
 from quorate.learning.methods.logistic import Logistic
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.messages import ALL
 from quorate.use.export._self_check import _take_copied_modules
-from quorate.workers.execution.worker import Worker
 from quorate.workers.scoring._certifying import certifying_places, choosing_places
 from tests.support.export_formats import assert_export_as_recorded
 from tests.support.site_federation import TOY, Federation, command
@@ -245,15 +243,3 @@ def test_with_privacy_the_sums_stay_at_the_site_and_calibrate_its_copy(tmp_path,
     assert outcome.report.status == "finished" and not sums_of(outcome) and outcome.report.reliability is None
     monkeypatch.chdir(tmp_path / "north")
     assert read_adapter(quorate.load("r").adapter_file).facts.doubt
-
-
-def test_a_site_of_an_older_release_gets_a_model_that_it_can_read(tmp_path, monkeypatch):
-    def outlines(name):
-        outcome = Federation(tmp_path / name).run(method={"name": "logistic"})
-        return [name for name in outcome.tensors[ALL] if name.startswith("familiar.")]
-
-    assert outlines("new")
-    monkeypatch.setattr(
-        Worker, "_describe", lambda self, task, _, describe=Worker._describe: describe(self, task, "0.8.0")
-    )
-    assert not outlines("old")

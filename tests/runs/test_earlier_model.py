@@ -217,14 +217,6 @@ def test_sites_score_the_earlier_model_if_their_policy_allows_its_method(tmp_pat
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("ratio", [0.2, 1])
-def test_older_sites_compare_only_if_the_settings_are_the_same(tmp_path, monkeypatch, ratio):
-    monkeypatch.setattr(earlier_model, "AS_TRAINED", "an input that they do not know")
-    _, change = at_sites(tmp_path, adapter("residual", ratio=ratio))
-    assert (len(change.owners), "Quorate 0.25" in change.not_asked) == ((0, True) if ratio == 1 else (2, False))
-
-
-@pytest.mark.slow
 @pytest.mark.parametrize("named", [method("unlisted:Method"), method("zoopfl", black_box="unlisted:box")])
 def test_a_site_loads_no_code_that_only_the_earlier_model_names(tmp_path, monkeypatch, named):
     Path("unlisted.py").write_text("open('imported', 'w').close()")

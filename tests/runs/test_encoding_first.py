@@ -40,9 +40,9 @@ def encoded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Encoded:
     """Counts what passes the towers. Runs encode first, as on a real clock, and one chunk of four in each task."""
     counts, kinds, handle = Encoded(), ["none"], Worker.handle
 
-    def handle_noting_kind(worker: Worker, text: str, sender: str | None = None) -> None:
+    def handle_noting_kind(worker: Worker, text: str) -> None:
         kinds.append(Task.model_validate_json(text).kind)
-        handle(worker, text, sender)
+        handle(worker, text)
 
     def counting(what: str) -> Callable[[ToyBackbone, Any], Any]:
         encode = getattr(ToyBackbone, f"encode_{what}")

@@ -18,7 +18,6 @@ from quorate.infra.runtime import CheckedStore, Runtime
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.engine.core.apply.tasks import OUTLASTED
 from quorate.orchestrator.engine.core.state import ATTEMPTS
-from quorate.orchestrator.engine.effects.publisher import MOST_RENEWALS
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import outages
 from quorate.orchestrator.storage.lease import Lease
@@ -122,15 +121,6 @@ def test_a_run_waits_for_new_keys_and_says_so(sites: OnAws, monkeypatch: pytest.
     report = runs.execute(plan(federated({"versions": 1})), sites.runtime(), "r", watch, patience_s=300).report
     assert report.status == "finished" and {(s.accepted, s.lost) for s in report.ledger.values()} == {(1, 0)}
     assert len(away) > ATTEMPTS and all("ExpiredToken" in reason for reason in away)
-
-
-def test_the_bare_400_of_an_older_worker_counts_as_expired_keys_but_not_for_ever(sites: OnAws) -> None:
-    sites.troubles = [Trouble("north", "train", failure={"code": "infra", "message": "PUT answered 400"})]
-    outcome = sites.run(federated({"versions": 1, "quorum": 2, "floor": 2}))
-    renewed = Counter(
-        event.facts["task"] for event in outcome.events if event.facts.get("reason") == Cause.KEYS_RENEWED.words()
-    )
-    assert set(renewed.values()) == {MOST_RENEWALS - 1} and outcome.report.status == "finished"
 
 
 def test_a_kept_update_outlasts_a_failed_upload(sites: OnAws, monkeypatch: pytest.MonkeyPatch) -> None:

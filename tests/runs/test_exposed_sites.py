@@ -218,14 +218,6 @@ def test_a_private_run_without_a_record_counts_by_its_journal(sites, is_deleted)
     assert cases(sites.run(private(sites=THREE))) == [("first_update", "south")]
 
 
-def test_an_older_site_gets_no_notice_with_its_work_so_the_coordinator_must_tell_it(sites, monkeypatch):
-    monkeypatch.setattr(description, "__version__", "0.37.0")
-    sites.seconds = {"south": 30.0}
-    outcome = sites.run(masked(rounds={"versions": 6}))
-    assert not any(task.notice for task in sites.sent)
-    assert any("south" in said and "tell its owner" in said for said in outcome.report.warnings)
-
-
 def test_a_damaged_record_is_replaced_by_the_journal(sites):
     sites.run(logistic(sites=THREE), name="first")
     next((sites.root / "blobs/members").iterdir()).write_text('{"run": "fir')

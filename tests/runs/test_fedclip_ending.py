@@ -13,7 +13,7 @@ from quorate.schemas.errors import QuorateError
 from quorate.schemas.presets import HIDDEN_UNITS
 from tests.support import toys
 from tests.support.four_sites import FOUR, NARROW, images, joint, sites
-from tests.support.hospitals import BACKBONE, Trouble
+from tests.support.hospitals import BACKBONE
 from tests.support.small_runs import events
 
 __all__ = ["images", "sites"]
@@ -76,17 +76,6 @@ def test_older_defaults_make_all_versions():
 def test_a_written_false_turns_the_ending_off():
     experiment = joint(method=NARROW | {"params": NARROW["params"] | {"track_error": False}})
     assert not experiment.method.params["track_error"] and experiment.rounds.tolerance is None
-
-
-def test_with_an_older_site_the_run_makes_all_versions(sites):
-    def upgrade(event):
-        if event.event == "warned":
-            sites.troubles = []
-
-    older = {"code": "client", "message": "fedclip: unknown key 'track_error'"}
-    sites.troubles = [Trouble("east", "describe", failure=older)]
-    outcome = sites.run(joint(method=NARROW, sites=["east"], rounds={"versions": 8}), watch=upgrade)
-    assert outcome.report.version == 8 and "east must be upgraded" in outcome.report.warnings[0]
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,6 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.service import submission
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import kept_versions, run_folder
-from quorate.schemas import releases
 from quorate.schemas.errors import BusError
 from quorate.schemas.experiment import WEEK_S
 from quorate.workers.governance.approvals import Approvals, experiment_hash
@@ -105,15 +104,11 @@ def test_a_site_that_has_refused_or_has_joined_gets_no_such_task(sites, trouble)
 
 
 @pytest.mark.slow
-def test_a_resumed_run_replaces_no_result_that_a_late_site_has_made(sites, monkeypatch):
+def test_a_resumed_run_replaces_no_result_that_a_late_site_has_made(sites):
     sites.troubles = [Trouble("south", "evaluate", 2, inf)]
     sites.run(joint(**SHORT))
     connect(sites)
     own = KeptResults(sites.root / "south").read("r", 2)
-    with monkeypatch.context() as patch:
-        patch.setattr(releases, "SECOND_DELIVERY", releases.Since("999.0"))  # as if its worker were too old
-        sites.run(joint(**SHORT))
-        assert not [task for task in sites.sent if "deliver" in task.task_id]
     sites.run(joint(**SHORT))
     connect(sites)
     assert "deliver" in deliveries(sites)[-1][0].task_id and all(one.results for one in own.values())

@@ -1,18 +1,14 @@
 """A masked run has folds only if each class has three sites in every fold of every sum."""
 
 import shutil
-from math import inf
 from pathlib import Path
 
 import pytest
 import torch
-from structlog.testing import capture_logs
 
 import quorate
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.splits import FOLDS
-from quorate.workers.execution import description
-from quorate.workers.execution.worker import Worker
 from quorate.workers.governance.ledger import Ledger
 from tests.support import findings
 from tests.support.hospitals import BACKBONE, REFUSES, SITES, Federation, Trouble, federated
@@ -128,54 +124,6 @@ def test_many_images_of_few_patients_do_not_fill_the_folds():
 def test_a_site_whose_policy_withholds_its_classes_has_none():
     outcome = at_sites(images(), settings={"east": {"policy": {"per_class": False}}})
     assert "east must allow policy.per_class" in why_no_folds(outcome.report.warnings)
-
-
-def test_an_older_site_has_none(monkeypatch):
-    describe = description.Description
-
-    def as_in_0_38(**fields):
-        return describe(**fields | ({"filled_folds": None, "release": 38} if fields["site"] == "east" else {}))
-
-    monkeypatch.setattr(description, "Description", as_in_0_38)
-    assert "east must be upgraded" in why_no_folds(at_sites(images()).report.warnings)
-
-
-def send_as_0_38(monkeypatch):
-    handle = Worker.handle
-    monkeypatch.setattr(Worker, "handle", lambda worker, text: handle(worker, text, "0.38.0"))
-
-
-def test_an_older_loop_is_not_told(monkeypatch):
-    send_as_0_38(monkeypatch)
-    at_sites(images(east=1))
-    assert all("filled_folds" not in first_description(site) for site in SITES)
-    assert not first_description("east")["gaps"]["one_fold"]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("is_masked", [True, False])
-def test_a_site_with_a_rare_class_offers_an_older_loop_no_masked_folds(monkeypatch, is_masked):
-    send_as_0_38(monkeypatch)
-    with capture_logs() as logs:
-        report = at_sites(images(east=1), secure_aggregation=is_masked).report
-    offering = {site for site in SITES if "cross_validated" in first_description(site)["clients"][site]}
-    reasons = [line["reason"] for line in logs if "plain split" in line["event"]]
-    assert report.status == "finished" and set(SITES) - offering == ({"east"} if is_masked else set())
-    assert ["green" in reason for reason in reasons] == [True] * is_masked
-
-
-@pytest.mark.slow
-def test_a_begun_run_of_an_older_loop_keeps_its_folds_and_the_ledger_warns(monkeypatch):
-    federation = Federation(Path.cwd(), images(FOUR, west=1))
-    experiment = federated({"versions": 3, "in_flight": 4}, **FOLDED, sites=FOUR)
-    federation.stop_at(experiment, 1)
-    send_as_0_38(monkeypatch)
-    first_task = next(task for site, task in federation.done if site == "west")
-    federation.queues["west"].insert(0, (first_task, inf))
-    report = federation.run(experiment).report
-    assert report.status == "finished" and set(report.cross_validated) == set(FOUR)
-    warned = [(site, record.exposure) for site in FOUR for record in Ledger(Path(site)).records(print)]
-    assert [site for site, exposure in warned if "green" in exposure and "per fold" in exposure] == ["west"]
 
 
 @pytest.mark.slow

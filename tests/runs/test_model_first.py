@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from quorate import __version__
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.state_store.stream import Author, Entry
 from quorate.orchestrator.outcome.summary import build_report
@@ -42,8 +41,7 @@ class Federation(hospitals.Federation):
     """
 
     fitting_s: float = FITTING_S
-    loop: str = __version__
-    older: tuple[str, ...] = ()
+    without_early: tuple[str, ...] = ()  # the sites whose early scores are lost
     answers: list[tuple[float, str]] = field(default_factory=list)
     seen: list[Event] = field(default_factory=list)
     delivered: Snapshot | None = None
@@ -86,7 +84,10 @@ class Bus(hospitals.Bus):
         worker, self.is_fitting = self._worker(site), False
         worker._gate._stream = self
         self.federation.done.append((site, task))
-        worker.handle(task.model_dump_json(), "0.22.0" if site in self.federation.older else self.federation.loop)
+        with pytest.MonkeyPatch.context() as patch:
+            if site in self.federation.without_early:
+                patch.setattr("quorate.workers.execution.worker.send_early", lambda *_: None)
+            worker.handle(task.model_dump_json())
 
 
 @pytest.fixture(scope="module")
@@ -135,11 +136,11 @@ def test_the_model_and_its_scores_do_not_wait_for_a_slow_sites_own_model(
 
 @pytest.mark.slow
 def test_the_report_is_that_of_a_run_without_early_scores(tmp_path: Path, images: Path) -> None:
-    before = Federation(tmp_path / "before", images, loop="0.22.0")
+    before = Federation(tmp_path / "before", images, without_early=tuple(SITES))
     expected = before.watched()
     assert not before.events("delivered") and [a.get("early") for a in answers_of(before.root / "south")] == [None]
-    for name, older in (("new", ()), ("mixed", ("east",))):
-        federation = Federation(tmp_path / name, images, older=older)
+    for name, sites in (("new", ()), ("mixed", ("east",))):
+        federation = Federation(tmp_path / name, images, without_early=sites)
         outcome = federation.watched()
         assert numbers(outcome) == numbers(expected) and scored(outcome) == scored(expected)
         assert len(federation.events("delivered")) == 1
@@ -202,7 +203,10 @@ def test_early_scores_are_checked_like_an_answer(tmp_path: Path, images: Path, m
 @pytest.mark.slow
 def test_with_privacy_per_image_the_early_message_holds_no_score(tmp_path: Path, images: Path) -> None:
     private = {"method": "clipped_logistic", "privacy": {"epsilon": 3, "unit": "image"}}
-    federation, before = Federation(tmp_path / "new", images), Federation(tmp_path / "old", images, loop="0.22.0")
+    federation, before = (
+        Federation(tmp_path / "new", images),
+        Federation(tmp_path / "old", images, without_early=tuple(SITES)),
+    )
     assert federation.watched(**private).report.privacy == before.watched(**private).report.privacy
     early, answer = answers_of(federation.root / "south")
     assert early["early"] and early["results"] == answer["results"] == [{"client": "south"}]

@@ -14,12 +14,9 @@ from quorate.api.functions import read
 from quorate.learning.inference.adapter_file import read_adapter
 from quorate.learning.method import Method, Traits, Update
 from quorate.schemas import zero_shot_share
-from quorate.schemas.experiment import Setting
 from quorate.schemas.scores.visitors import MixCounts
-from quorate.workers.execution.resources import Resources
-from quorate.workers.governance.approvals import experiment_hash
 from tests.support.mini_clip import mini
-from tests.support.site_federation import TOY, Federation
+from tests.support.site_federation import TOY
 from tests.support.toys import paint
 
 __all__ = ["mini"]
@@ -168,24 +165,3 @@ def test_a_run_without_the_key_has_no_trace_of_it(briefly):
     result = briefly("ridge", 0)
     assert "zero_shot_" not in read_adapter(result.adapter_file).facts.model_dump_json()
     assert "zero_shot_" not in Path(result.folder, "experiment.yaml").read_text()
-
-
-def test_an_older_site_takes_part_and_the_others_need_no_second_approval(tmp_path, monkeypatch):
-    read_setting, hashes = Resources.read_setting, set()
-
-    def as_in_0_22(resources, ref) -> Setting:
-        if resources.site.name == "south":
-            Setting.model_validate_json(resources.blobs.get(ref).replace(b"zero_shot_for_visitors", b"unknown_key"))
-        setting = read_setting(resources, ref)
-        hashes.add(experiment_hash(setting.experiment))
-        return setting
-
-    monkeypatch.setattr(Resources, "read_setting", as_in_0_22)
-    monkeypatch.setattr("quorate.workers.execution.failures.__version__", "0.22.0")
-    report = (
-        Federation(tmp_path)
-        .run(model={"backbone": {"name": TOY}, "zero_shot_for_visitors": 0.5}, evaluate={"alone": False})
-        .report
-    )
-    assert report.status == "finished" and set(report.ledger) == {"north", "south"} and len(hashes) == 1
-    assert any("south must be upgraded for model.zero_shot_for_visitors" in line for line in report.warnings)

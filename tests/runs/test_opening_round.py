@@ -28,7 +28,6 @@ from tests.support import four_sites, stripes
 from tests.support.four_sites import FOUR, four, images, joint
 from tests.support.hospitals import BACKBONE, Trouble, assert_sites_survive_crashes
 from tests.support.site_federation import command
-from tests.support.small_runs import events
 from tests.support.stripes import files, folder, run, share_right
 
 __all__ = ["folder", "images"]
@@ -212,18 +211,6 @@ def test_a_late_site_trains_with_the_moments_of_the_others(images, tmp_path, sen
     outcome = federation(tmp_path, images, **late).run(at_sites(rounds={"versions": 6, "min_updates": 2}))
     assert {name for name, _ in senders} == set(FOUR) - {"west"}
     assert outcome.report.ledger["west"].accepted
-
-
-@pytest.mark.parametrize("is_late", [False, True])
-def test_an_older_site_is_told_the_cause_and_the_cure(images, tmp_path, senders, is_late):
-    older = {"code": "client", "message": "the run uses Quorate 0.37.0, but this worker uses 0.34.0"}
-    troubles = [Trouble("west", "describe", seconds=100)] * is_late + [Trouble("west", "describe", failure=older)]
-    sites = federation(tmp_path, images, troubles=troubles, seconds=dict.fromkeys(FOUR[:3], 20.0))
-    outcome = sites.run(at_sites(rounds={"versions": 6, "min_updates": 2}))
-    (refused,) = events(outcome.events, "refused")
-    assert refused.facts["site"] == "west" and bool(refused.version) == is_late
-    assert all(fact in refused.facts["reason"] for fact in ("too old", "upgrade", "model.standardise: false"))
-    assert outcome.report.status == "finished" and {name for name, _ in senders} == set(FOUR[:3])
 
 
 def test_start_from_does_not_waive_the_policy():

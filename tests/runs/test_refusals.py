@@ -5,7 +5,6 @@ from math import inf
 import pytest
 
 from quorate.orchestrator.engine.core.start import DOOMED_S
-from quorate.orchestrator.engine.effects.older_workers import refusal
 from quorate.orchestrator.launching import launcher
 from tests.support.hospitals import (
     PENDING,
@@ -65,25 +64,6 @@ def test_a_doomed_run_does_not_wait_for_an_absent_site(images, tmp_path):
     troubles = [Trouble("south", "describe", 0, inf, REFUSES), Trouble("east", "describe")]
     report = Federation(tmp_path, images, troubles).run(federated()).report
     assert (report.status, report.virtual_seconds) == ("failed", DOOMED_S) and REFUSES["message"] in report.reason
-
-
-def test_a_worker_of_0_3_is_told_apart_with_its_cure(images, tmp_path):
-    message = "the run uses Quorate 0.6.0, but this worker uses 0.3.0 (install the same version on both machines)"
-    sites = Federation(tmp_path, images, [Trouble("south", "describe", 0, inf, {"code": "client", "message": message})])
-    assert 'upgrade it, or add defaults: "0.3" to the experiment' in sites.run(federated()).report.reason
-
-
-@pytest.mark.parametrize(("known", "cure"), [("'bf16' or 'fp16'", "fp32"), ("'bf16', 'fp16' or 'auto'", "auto")])
-def test_a_worker_that_does_not_know_the_precision_is_told_apart_with_its_cure(images, tmp_path, known, cure):
-    failure = {"code": "client", "message": f"open_clip: precision: Input should be 'fp32', {known}"}
-    sites = Federation(tmp_path, images, [Trouble("south", "describe", 0, inf, failure)])
-    assert f"upgrade it, or set model.backbone.params.precision: {cure}" in sites.run(federated()).report.reason
-
-
-def test_a_worker_that_does_not_know_a_parameter_of_the_backbone_is_called_older():
-    assert "of an older version" in refusal("open_clip: unknown key 'later'; known: model, pretrained")
-    cure = "upgrade it, or set model.backbone.params: {precision: auto, reduced_decoding: false}"
-    assert refusal("open_clip: unknown key 'reduced_decoding'; known: model, pretrained").endswith(cure)
 
 
 def test_a_resumed_run_asks_a_site_that_has_refused_versions_ago(images, tmp_path):

@@ -14,9 +14,8 @@ from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
-from quorate.schemas.splits import SplitChanges, SplitRecord
+from quorate.schemas.splits import SplitRecord
 from quorate.use.export import model_card
-from quorate.workers.execution.run_data import split_fields
 from tests.support.api_experiments import TOY, asked
 from tests.support.crashes import assert_survives_crashes
 from tests.support.findings import FINDINGS, LOGISTIC, write_table
@@ -482,11 +481,3 @@ def test_a_policy_withholds_the_names_and_a_comparison_without_the_new_class(tmp
     report = at_sites(tmp_path, rename_at_sites, shared={"policy": {"per_class": False}})
     assert any(text.startswith(UNKNOWN) for text in report.warnings) and "both know" in report.change.not_asked
     assert "relabelled" not in str(ledger_of(tmp_path / "north"))
-
-
-def test_an_older_loop_gets_no_labels():
-    record = SplitRecord(keys={}, labels={"blue": ""})
-    changes = SplitChanges(new=0, not_tested=0, is_complete=True, relabelled={})
-    for sender, count in (("0.20.0", 0), ("0.21.0", 2)):
-        sent = split_fields(record, changes, sender).values()
-        assert sum("label" in part.model_dump_json() for part in sent) == count

@@ -166,7 +166,7 @@ def test_a_site_that_joins_late_is_counted(tmp_path):
 
 @pytest.mark.parametrize(
     "keys",
-    [{"policy": {"min_count": 2}}, {"policy": {"per_class": False}}, {"privacy": {"epsilon": 8}}, {"sender": "0.20.0"}],
+    [{"policy": {"min_count": 2}}, {"policy": {"per_class": False}}, {"privacy": {"epsilon": 8}}],
     ids=str,
 )
 def test_a_description_that_withholds_the_counts_does_not_show_whether_there_are_any(tmp_path, keys):
@@ -174,7 +174,7 @@ def test_a_description_that_withholds_the_counts_does_not_show_whether_there_are
     for name, data in (("with", REVIEWED), ("without", {"params": {"root": "images"}})):
         site = site_in(tmp_path / "north", data=data, policy=keys.get("policy", {}))
         bench = Bench(tmp_path, name, site=site, privacy=keys.get("privacy"))
-        bench.worker.handle(bench.office.task("describe", "d").model_dump_json(), keys.get("sender"))
+        bench.worker.handle(bench.office.task("describe", "d").model_dump_json())
         (sent,) = (record.content for record in bench.worker._gate.sent if record.what == "description")
         assert Description.model_validate(sent).clients and not {"review", "gaps"} & sent.keys()
 

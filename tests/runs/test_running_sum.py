@@ -17,7 +17,6 @@ __all__ = ["images", "sites"]
 
 ROUNDS = {"versions": 9, "min_updates": 1}
 SLOW = {"south": 25}
-OLDER = {"code": "client", "message": "the run uses Quorate 0.31.0, but this worker uses 0.29.0"}
 
 
 def masked(**changes):
@@ -122,32 +121,6 @@ def test_a_running_sum_is_off_or_refused_where_it_cannot_work(changes):
     assert not masked(**changes).has_running_sum
     with pytest.raises(ConfigError, match=r"leave out secure_aggregation\.running_sum"):
         plan(masked(secure_aggregation={"running_sum": True}, **changes))
-
-
-@pytest.mark.parametrize(
-    ("changes", "cure"),
-    [
-        ({"rounds": {"versions": 1}}, 'upgrade it, or use defaults: "0.29"'),
-        ({"rounds": {"versions": 1, "floor": 3}, "defaults": "0.29"}, "upgrade it, or set rounds.floor and quorum"),
-    ],
-)
-def test_an_older_site_is_told_the_cure(changes, cure, sites):
-    sites.troubles = [Trouble("south", "describe", failure=OLDER)]
-    (refused,) = events(sites.run(masked(method=NARROW, **changes)).events, "refused")
-    assert refused.facts["site"] == "south" and cure in refused.facts["reason"]
-
-
-def test_an_older_site_takes_part_if_all_sums_have_the_same_owners(sites):
-    def upgrade(event):
-        if event.event == "noted":
-            sites.troubles = []
-
-    sites.troubles = [Trouble("south", "describe", failure=OLDER)]
-    older = {"method": NARROW, "defaults": "0.29"}
-    outcome = sites.run(masked(sites=SITES, rounds={"versions": 1}, **older), watch=upgrade)
-    assert (closings(outcome, "counted"), closings(outcome, "constants")) == ([3], [None])
-    (refused,) = events(sites.run(masked(rounds={"versions": 2}, **older)).events, "refused")
-    assert refused.facts["site"] == "west" and "would reveal the mean feature" in refused.facts["reason"]
 
 
 def test_owners_that_take_turns_get_a_warning_and_a_new_sum_in_each_round(sites):

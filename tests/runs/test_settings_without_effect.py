@@ -8,8 +8,6 @@ import quorate
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.unused_keys import owner_count_warnings
-from quorate.schemas.experiment import Setting
-from quorate.workers.execution.resources import Resources
 from tests.support.site_federation import Federation
 from tests.support.toys import experiment
 
@@ -63,21 +61,6 @@ def test_a_run_that_began_before_0_25_goes_on_in_its_unit(tmp_path, monkeypatch)
     continued, new = at_sites(sites, "old"), at_sites(sites, "new")
     assert continued.adapter_sha256 == at_sites(sites, "weights", penalty_unit="weights").adapter_sha256
     assert continued.adapter_sha256 != new.adapter_sha256
-
-
-def test_an_older_site_takes_part_and_the_run_says_what_that_costs(tmp_path, monkeypatch):
-    read_setting = Resources.read_setting
-
-    def as_in_0_24(resources, ref):
-        if resources.site.name == "south":
-            Setting.model_validate_json(resources.blobs.get(ref).replace(b"penalty_unit", b"unknown_key"))
-        return read_setting(resources, ref)
-
-    monkeypatch.setattr(Resources, "read_setting", as_in_0_24)
-    monkeypatch.setattr("quorate.workers.execution.failures.__version__", "0.24.0")
-    report = at_sites(Federation(tmp_path), "r")
-    assert report.status == "finished" and set(report.ledger) == {"north", "south"}
-    assert any("next to no effect: south must be upgraded" in text for text in report.warnings)
 
 
 def test_a_run_at_sites_records_the_warnings_of_the_plan_and_of_the_worker(tmp_path):

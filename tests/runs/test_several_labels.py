@@ -12,10 +12,8 @@ from quorate.api.exposure_forecast import Forecast
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.messages import Manifest, to_loop
 from quorate.use.scoring import at_sites
 from quorate.workers.execution.site import read_site
-from quorate.workers.execution.worker import Worker
 from quorate.workers.governance.ledger import Ledger
 from tests.support.crashes import assert_survives_crashes
 from tests.support.findings import FINDINGS, LOGISTIC, Hospitals, draw, write_table
@@ -197,21 +195,6 @@ def test_a_small_number_of_images_without_a_label_does_not_leave_in_an_update(tm
     hospitals = Hospitals(tmp_path, ALL_RECORD, {"north": {"min_count": 5}}, shares=(0.95, 0.4, 0.4))
     assert "no count below 5" in " ".join(hospitals.run(**QUICK).report.warnings)
     assert not [record for record in ledger_of(tmp_path / "north") if record.what == "update"]
-
-
-def test_a_worker_of_an_earlier_release_is_told_to_upgrade(tmp_path, monkeypatch):
-    monkeypatch.setattr(
-        Worker, "_describe", lambda self, task, _, describe=Worker._describe: describe(self, task, "0.18.0")
-    )
-    assert "upgrade it to Quorate 0.19" in Hospitals(tmp_path, ALL_RECORD).run(**QUICK).report.reason
-
-
-def test_an_earlier_coordinator_gets_no_new_field(tmp_path):
-    Hospitals(tmp_path, ONE_RECORDS_STARS).run(method="fedavg", rounds={"versions": 1})
-    answers = [record.content for record in ledger_of(tmp_path / "south") if record.kind == "evaluate"]
-    manifest = Manifest.model_validate(answers[-1])
-    for field in ('"unknown"', '"auc_own_images"'):
-        assert field in to_loop(manifest) and field not in to_loop(manifest, "0.18.0")
 
 
 @pytest.mark.slow

@@ -134,14 +134,6 @@ def test_a_killed_run_gives_the_same_portions(images, tmp_path, sweep):
     assert_sites_survive_crashes(lambda root: four(root, images, seconds=SLOW), made, tmp_path, sweep)
 
 
-@pytest.mark.slow
-def test_older_workers_get_no_portion(images, tmp_path, monkeypatch):
-    monkeypatch.setattr("quorate.workers.execution.description.__version__", "0.36.0")
-    federation = four(tmp_path, images, seconds=SLOW)
-    assert federation.run(experiment()).report.status == "finished"
-    assert not any("portion" in task.model_dump_json() for task in federation.sent)
-
-
 @pytest.mark.parametrize(
     "changes",
     [

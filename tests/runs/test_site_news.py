@@ -228,7 +228,7 @@ def test_an_exposure_is_one_plain_line_and_no_line_of_the_log(owner):
     for _ in range(2):
         gate = Gate(site, None)
         gate.begin(SimpleNamespace(run="jan", task_id="v1-north", kind="train", base=1))
-        gate.record_exposures("jan", ["north missed some masked sums"])
+        gate.hear(SimpleNamespace(run="jan", notice=SimpleNamespace(exposures=["north missed some masked sums"])))
         owner.look()
     (news,) = owner.heard
     assert (news.run, news.state) == ("jan", "exposed") and "north missed" in news.text

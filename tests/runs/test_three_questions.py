@@ -12,7 +12,7 @@ import quorate
 from quorate.compute.tensors import pack
 from quorate.reports._sections import verdicts
 from quorate.schemas.errors import ConfigError, Refused
-from quorate.schemas.messages import ClientResult, Manifest, to_loop
+from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy
 from quorate.workers.execution.site import Site
 from quorate.workers.governance.withheld_scores import allowed_part
@@ -230,11 +230,3 @@ def test_a_policy_withholds_the_comparisons_by_class_and_those_that_show_too_few
         assert list(sent.comparisons) == ["own_images"] and not sent.class_changes
     sent = allowed_part(evaluated(20, 40), Policy(min_count=5))  # 4 patients
     assert not sent.comparisons and not sent.predictions and sent.metrics["grouped_pairs"] == 20 * 19 / 2
-
-
-@pytest.mark.parametrize("sender", ["", "0.3.0+2", "0.6.0", "0.7.0", "0.8.0", None])
-def test_only_a_loop_that_knows_comparisons_is_told_of_them(sender):
-    manifest = Manifest(run="r", task_id="t", attempt=1, worker="w", seconds=0, results=(evaluated(20, 10),))
-    (told,) = Manifest.model_validate_json(to_loop(manifest, sender)).results
-    new = (told.comparisons, told.class_changes, told.predictions and told.predictions.grouped_pairs)
-    assert list(map(bool, new)) == [sender in ("0.8.0", None)] * 3

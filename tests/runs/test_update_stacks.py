@@ -18,7 +18,7 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage import keys
 from quorate.schemas.errors import CodecError
-from quorate.schemas.messages import Description, knows_stacks
+from quorate.schemas.messages import Description
 from quorate.workers.execution import client_tasks
 from quorate.workers.execution.worker import Worker
 from tests.support import late_site
@@ -88,10 +88,6 @@ def test_a_pool_that_does_not_say_that_it_stacks_gets_a_grant_for_each_client(tm
     )
     run(together(tmp_path), tmp_path)
     assert len(uploads) == 8
-
-
-def test_only_a_loop_that_knows_stacks_is_told_of_them():
-    assert [knows_stacks(sender) for sender in ("", "0.3.0+2", "0.6.0", "0.7.0", None)] == [False] * 3 + [True] * 2
 
 
 def changed_rows(monkeypatch, change: Callable[[Row], Row | None]) -> None:

@@ -15,19 +15,14 @@ from prometheus_client import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 from rich.console import Console
 
-from quorate import __version__
-from quorate.api import site_checks
-from quorate.api.findings import Findings
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.disk.disk_space import room_if_full
 from quorate.infra.queues.redis_sent_tasks import RedisSentTasks
 from quorate.infra.settings import Settings
 from quorate.infra.site_access import UP_FOLDER, write_environment
 from quorate.infra.sites import status
-from quorate.infra.sites.status import SiteStatus
 from quorate.orchestrator.engine.core.facts import Heard
 from quorate.orchestrator.engine.effects import awaited_clients
-from quorate.orchestrator.engine.effects.events import first_warnings
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring.actions import actions
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
@@ -38,12 +33,11 @@ from quorate.orchestrator.service.spool import Ending, Progress, Spool, Submissi
 from quorate.orchestrator.storage.lease import Lease
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT
 from quorate.reports import site_runs
-from quorate.schemas.base import Choice
 from quorate.schemas.decisions import Started
 from quorate.schemas.errors import Refused
 from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import SiteData
-from quorate.schemas.messages import Description, Manifest
+from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import Event, OpenTask
 from quorate.schemas.site_records import ApprovalRequest
 from quorate.schemas.withdrawals import state_line
@@ -208,35 +202,6 @@ def test_a_valkey_that_cannot_save_counts_as_a_full_disk(tmp_path, monkeypatch, 
     monkeypatch.setattr(status, "client", lambda *_, **__: nullcontext(SimpleNamespace(ping=ping)))
     found = overview.actions_here(Spool(tmp_path), Settings(state="redis://127.0.0.1:1/0", bus="redis://127.0.0.1:1/0"))
     assert ["Valkey refuses writes" in a.text for a in found] == [True] * answer.startswith("MISCONF")
-
-
-def test_an_outdated_site_is_shown_everywhere_and_before_a_run(job, monkeypatch):
-    versions = {"south": "0.7.0", "east": __version__, "north": "", "west": "99.0.0", "odd": "9" * 300}
-    known = [SiteStatus(name, "site", 1, version=version) for name, version in versions.items()]
-    for module in (status, site_checks):
-        monkeypatch.setattr(module, "site_statuses", lambda *_: known)
-    job.set_progress(Progress(experiment=federated(), versions=3))
-    upgrade = f"upgrade Quorate from 0.7.0 to {__version__}"
-    assert all(f"to do at south: {upgrade}" in text and text.count("to do") == 1 for text in overviews(monkeypatch))
-
-    def warnings(**changes):
-        made, findings = federated(), Findings(quiet=True)
-        site_checks.check_sites(made.model_copy(update={"model": made.model.model_copy(update=changes)}), findings)
-        return findings.warnings
-
-    assert warnings() == [f"south has an older release; its owner should {upgrade}"]
-    (too_old,) = warnings(inner_blocks=True, backbone=Choice(name="open_clip", params={"precision": "auto"}))
-    assert too_old.startswith("south is too old for model.inner_blocks, and will refuse the run")
-
-
-def test_a_run_says_that_an_old_site_costs_it_the_unfamiliar_flag():
-    def warnings(**changes):
-        facts = {"clients": {}, "classes": ("a", "b"), "fingerprint": "f"}
-        found = [Description(site="east", flags=True, **facts), Description(site="north", **facts)]
-        return list(first_warnings(plan(federated(**changes)), found))
-
-    assert warnings() == ["this model cannot flag unfamiliar images: a new run needs Quorate 0.9 or later at north"]
-    assert not warnings(method="ridge")
 
 
 def test_the_bar_of_the_quorum_ends_at_the_number_of_clients():

@@ -7,8 +7,6 @@ import pytest
 import torch
 
 import quorate
-from quorate.api import site_checks
-from quorate.infra.sites.status import SiteStatus
 from quorate.learning.method import Client
 from quorate.learning.methods._moments import mean_and_covariance, symmetric
 from quorate.learning.methods.logistic import Logistic
@@ -17,7 +15,6 @@ from quorate.learning.privacy.wide import WideScale
 from quorate.orchestrator.storage import run_folder
 from quorate.reports import short_report
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
-from quorate.schemas.privacy import SPLIT_NUMBERS
 from quorate.use.export import _card_privacy
 from quorate.workers.execution import worker
 from tests.support.four_sites import HALFWAY, NARROW, images, joint, sites
@@ -143,26 +140,6 @@ def test_a_run_with_wide_numbers_names_the_sites_that_round_them(sites, monkeypa
     crowded = report.model_copy(update={"warnings": (*(f"worry {n}" for n in range(30)), *report.warnings)})
     shown = " ".join(" ".join(short_report.lines(crowded, [], 40)).split())
     assert (COARSE_NUMBERS in shown) == bool(named)
-
-
-@pytest.mark.parametrize(
-    ("method", "west", "key_holder", "foreseen"),
-    [("logistic", "0.38.0", "0.39.0", COARSE_NUMBERS), (NARROW, "0.38.0", "0.38.0", COARSE_NUMBERS),
-     ("logistic", "0.37.0", "0.39.0", SPLIT_NUMBERS), ("logistic", "0.38.0", "0.37.0", SPLIT_NUMBERS),
-     ("logistic", "0.39.0", "0.38.0", None), ("logistic", "", "", None), (HALFWAY, "0.38.0", "0.37.0", None)],
-)  # fmt: skip
-def test_check_and_submit_foresee_what_older_releases_do_to_the_sums(monkeypatch, method, west, key_holder, foreseen):
-    experiment = masked(method)
-    known = [SiteStatus(name, "site", 1, version=west if name == "west" else "0.39.0") for name in experiment.sites]
-    known.append(SiteStatus("keys", "key-holder", 1, version=key_holder))
-    monkeypatch.setattr(site_checks, "keyed_settings", lambda: MagicMock(key_holder="site:keys"))
-    monkeypatch.setattr(site_checks, "site_statuses", lambda _: known)
-    for name in ("announced", "announced_terms"):
-        monkeypatch.setattr(site_checks, name, lambda *_: {})
-    findings = site_checks.checked_sites(experiment)
-    warnings = [warning for warning in findings.warnings if "mean feature" in warning]
-    assert len(warnings) == bool(foreseen) and findings.urgent == set(warnings)
-    assert all(foreseen in warning and "west to Quorate 0.39" in warning for warning in warnings)
 
 
 @slow

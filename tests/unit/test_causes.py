@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.schemas.causes import Cause, OlderWorker, Stop, classify
+from quorate.schemas.causes import Cause, Stop, classify
 
 KEY_EXPIRED = "the S3 key that signed the URL has expired or was revoked"
 OVERDUE = "did not finish within the deadline"
@@ -40,30 +40,9 @@ RELEASED = [
     (Cause.DISK_FULL, "infra: its disk is full", ("infra: ",)),
     (Cause.QUOTA_USED, "infra: its disk quota is used up", ("infra: ",)),
     (Cause.KEY_EXPIRED, f"GET answered 400: {KEY_EXPIRED}", ("GET answered 400: ",)),
-    (Cause.DOWNLOAD_REFUSED, "GET answered 400", ()),
-    (Cause.UPLOAD_REFUSED, "PUT answered 400", ()),
     (Cause.WITH_ADVICE, "no images (check data.root)", ("no images (check data.root",)),
-    (OlderWorker.NO_AUTO_PRECISION, "open_clip: precision: Input should be 'fp32', 'bf16' or 'fp16'", ("",)),
-    (OlderWorker.NO_INT8, "open_clip: precision: Input should be 'fp32', 'bf16', 'fp16' or 'auto'", ("",)),
-    (OlderWorker.NO_REDUCED_DECODING, "open_clip: unknown key 'reduced_decoding'", ("",)),
-    (OlderWorker.NO_TOWER_INSPECTION, "open_clip: unknown key 'inspect_tower'", ("",)),
-    (OlderWorker.NO_THRESHOLDS, "the setting is not understood: experiment.evaluate.thresholds", ("",)),
-    (OlderWorker.NO_NARROW_PRESET, "fedclip: preset: Input should be 'default' or 'paper'", ("",)),
-    (OlderWorker.NO_GATE_WIDTH, "fedclip: unknown key 'hidden'", ("",)),
-    (OlderWorker.NO_TRAINING_ERROR, "fedclip: unknown key 'track_error'", ("",)),
-    (OlderWorker.NO_AUTO_GATE_WIDTH, "fedclip: hidden: Input should be a valid integer", ("",)),
-    (OlderWorker.NO_CCA, "no methods plugin 'cca'", ("",)),
-    (OlderWorker.NO_PENALTY_UNIT, "logistic: unknown key 'penalty_unit'", ("logistic", "")),
-    (OlderWorker.UNKNOWN_KEY, "the setting is not understood: unknown key 'new'", (" 'new'",)),
-    (OlderWorker.UNKNOWN_BACKBONE_KEY, "open_clip: unknown key 'new'", (" 'new'",)),
-    (OlderWorker.NAMES_ITS_VERSION, "the run uses 0.38, this worker uses 0.30", ("0.38,", "0.30")),
-    (OlderWorker.OTHER_VERSION, "the run uses 0.38", ("0.38",)),
-    (OlderWorker.SENDS_ONLY, "this site sends only masked updates", ("masked updates",)),
-    (OlderWorker.NEEDS_SUMS, "this site needs sums of 3 owners", ("3 owners",)),
-    (OlderWorker.ENROLLED_ELSEWHERE, "this site is enrolled with another key holder", ("another key holder",)),
-    (OlderWorker.NO_TOKEN, "site.yaml has no token for north at its key holder", ("north", "at its key holder")),
 ]
-SETS = (Stop, Cause, OlderWorker)
+SETS = (Stop, Cause)
 CAUSES = [cause for causes in SETS for cause in causes]
 
 

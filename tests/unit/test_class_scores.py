@@ -8,9 +8,6 @@ from pydantic import ValidationError
 from sklearn import metrics
 from sklearn.metrics import f1_score, precision_score, recall_score, roc_auc_score
 
-from quorate.infra.queues.celery_bus import SENDER
-from quorate.schemas.messages import ClientResult, Manifest, to_loop
-from quorate.schemas.scores.benefit import Baselines
 from quorate.schemas.scores.class_scores import Predictions, add_up, class_scores, macro, thresholds
 from quorate.workers.scoring import predictions
 from quorate.workers.scoring.predictions import count_predictions
@@ -69,25 +66,6 @@ def test_the_stored_form_of_many_classes_is_small() -> None:
     logits = torch.randn(3450, 345, generator=torch.Generator().manual_seed(0)) + 5 * torch.eye(345)[y]
     assert len(count_predictions(logits, y, with_histograms=False).model_dump_json()) < 20_000
     assert len(count_predictions(logits, y).model_dump_json()) < 150_000  # once per task, for 1,190,250 logits
-
-
-def test_only_a_loop_that_knows_predictions_hears_of_them() -> None:
-    seen = Predictions(cells=((0, 0, 2),))
-    result = ClientResult(client="ann", metrics={"accuracy": 1.0}, predictions=seen, zero_shot_predictions=seen)
-    manifest = Manifest(run="r", task_id="t", attempt=1, worker="w", seconds=1.0, results=(result,))
-    heard = {sender: to_loop(manifest, sender).count("predictions") for sender in (None, SENDER, "0.3.0", "0.2.0", "")}
-    assert heard == {None: 2, SENDER: 2, "0.3.0": 0, "0.2.0": 0, "": 0}
-
-
-def test_a_loop_of_0_3_hears_of_neither_histograms_nor_baselines() -> None:
-    seen, baselines = (
-        count_predictions(torch.eye(2), torch.arange(2)),
-        Baselines(zero_shot=1, alone=1, joint=1, variance=0),
-    )
-    result = ClientResult(client="ann", predictions=seen, zero_shot_predictions=seen, baselines=baselines)
-    manifest = Manifest(run="r", task_id="t", attempt=1, worker="w", seconds=1.0, results=(result,))
-    for sender, expected in {SENDER: [2, 2, 1], "0.3.0+2": [2, 0, 0], "0.3.0": [0, 0, 0]}.items():
-        assert [to_loop(manifest, sender).count(name) for name in ("auc", "histograms", "baselines")] == expected
 
 
 @settings(max_examples=25, deadline=None)

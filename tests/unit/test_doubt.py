@@ -26,7 +26,7 @@ from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.messages import ClientResult, Description, Manifest, Split, to_loop
+from quorate.schemas.messages import ClientResult, Description, Split
 from quorate.schemas.run_records import Event, OpenTask
 from quorate.schemas.scores import _doubt
 from quorate.schemas.scores._doubt import Confidence, Doubt, Margins, PooledDoubt
@@ -212,13 +212,6 @@ def test_impossible_sums_are_refused(changes):
     Confidence.model_validate(valid)
     with pytest.raises(ValidationError):
         Confidence.model_validate(valid | changes)
-
-
-@pytest.mark.parametrize(("sender", "is_sent"), [("", False), ("0.8.0", False), ("0.9.0", True), ("0.10.1", True)])
-def test_an_older_loop_gets_no_sums(sender, is_sent):
-    result = ClientResult(client="a", margins=Margins(right={0: 1}))
-    manifest = Manifest(run="r", task_id="t", attempt=1, worker="w", seconds=1, results=(result,))
-    assert ("margins" in to_loop(manifest, sender)) == is_sent
 
 
 def test_the_logits_of_each_fold_get_the_scale_of_the_delivered_model():

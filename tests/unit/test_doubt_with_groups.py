@@ -51,12 +51,12 @@ def sums_of(val, test):
     )
 
 
-def sent(sums, loop=None):
-    """The sums as a loop of this version gets them."""
+def sent(sums):
+    """The sums as the loop gets them."""
     manifest = Manifest(
         run="r", task_id="t", attempt=1, worker="w", seconds=1, results=(ClientResult(client="a", doubt=sums),)
     )
-    return json.loads(to_loop(manifest, loop))["results"][0]["doubt"]
+    return json.loads(to_loop(manifest))["results"][0]["doubt"]
 
 
 def reported(*facts):
@@ -70,12 +70,12 @@ def reported(*facts):
     return ReportedDoubt(known, 0)
 
 
-def warned(patients, sizes, *, runs, factor=1.0, loop=None):
+def warned(patients, sizes, *, runs, factor=1.0):
     """The share of runs that say that the probabilities mislead. factor: for the logits of the test images."""
     said = 0
     for seed in range(runs):
         sums = sums_of(frames(patients, sizes, seed, "val"), frames(patients, sizes, seed, "test", factor=factor))
-        said += any("mislead" in sentence for sentence in sentences(reported(sent(sums, loop)).for_report()))
+        said += any("mislead" in sentence for sentence in sentences(reported(sent(sums)).for_report()))
     return said / runs
 
 
@@ -83,7 +83,6 @@ def warned(patients, sizes, *, runs, factor=1.0, loop=None):
 def test_a_calibrated_model_is_warned_no_more_often_with_many_frames_of_each_patient():
     one, even, uneven = (warned(30, sizes, runs=300) for sizes in SIZES)
     assert even == one < 0.05 and uneven < min(0.05, one + 0.02)  # 300 runs leave 1.4 points to chance
-    assert warned(30, "even", runs=50, loop="0.9.0") > 0.4  # which counts images
 
 
 @pytest.mark.slow
@@ -168,14 +167,14 @@ def test_equal_frames_change_no_figure_of_an_evaluation():
     assert figures("even") == pytest.approx(figures("one"))
 
 
-def test_sums_without_groups_and_those_for_an_older_loop_have_only_the_fields_of_0_9():
-    def fields(sizes, loop):
-        own = sent(sums_of(frames(20, sizes), frames(20, sizes)), loop)
+def test_only_sums_with_groups_have_their_fields():
+    def fields(sizes):
+        own = sent(sums_of(frames(20, sizes), frames(20, sizes)))
         return {*own, *own["validation"], *own["test"]}
 
-    old = {"validation", "test", "distances", "test_distances", "images", "right", "sums"}
-    assert fields("one", None) == fields("even", "0.9.0") == old
-    assert fields("even", "0.10.0") == old | {"grouped_pairs", "repeats"}
+    plain = {"validation", "test", "distances", "test_distances", "images", "right", "sums"}
+    assert fields("one") == plain
+    assert fields("even") == plain | {"grouped_pairs", "repeats"}
 
 
 @pytest.mark.parametrize(("pairs", "repeats"), [(-1, 0), (10**17, 0), (0.5, 0), (0, -1), (0, 21)])

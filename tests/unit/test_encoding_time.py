@@ -114,14 +114,6 @@ def test_the_time_left_expects_as_many_cached_files_as_since_the_first_new_one()
         assert activity.current() == Activity(work="encoding images", percent=60, left_s=4 * 20)
 
 
-def test_an_older_loop_gets_only_what_it_can_read() -> None:
-    encoding = Activity(work="encoding images", percent=5, left_s=60)
-    assert Activity.in_heartbeat(encoding.to_heartbeat("0.36.0")) == encoding
-    assert encoding.to_heartbeat("0.34.0") == '{"work":"encoding images","percent":5}'
-    assert Activity(work="uploading").to_heartbeat("0.34.0") == ""
-    assert Activity(work="loading the backbone").to_heartbeat("0.35.0") == ""
-
-
 def test_a_finished_count_does_not_stay() -> None:
     with activity.tracking():
         activity.report("listing files")

@@ -1,6 +1,5 @@
 """A site's policy is checked before anything leaves, and its owner approves experiments."""
 
-import json
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -8,11 +7,11 @@ from typing import Any
 import pytest
 
 from quorate.infra.clock import VirtualClock
-from quorate.infra.state_store.stream import START, FileStream
+from quorate.infra.state_store.stream import FileStream
 from quorate.learning.pipeline import Label, write_update
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, Refused
-from quorate.schemas.messages import ClientResult, Task, TaskFailure, to_loop
+from quorate.schemas.messages import ClientResult, Task
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import Protection
 from quorate.schemas.scores.class_scores import LabelCounts, Predictions
@@ -143,19 +142,6 @@ def test_the_policy_is_told_in_short_lines():
     assert Policy().lines() == ["any run is allowed"]
     whole = Policy(methods=("gda",), backbones=(), masks=True, epsilon=8, per_class=False, min_count=5, approve=True)
     assert len(whole.lines()) == 7 and max(map(len, whole.lines())) < 72
-
-
-@pytest.mark.parametrize("sender", ["", "0.2.0", "0.3.0+2", "0.5.0", "0.6.0", None])
-def test_only_a_loop_that_knows_refusals_is_told_of_one(sender):
-    failure = TaskFailure(run="r", task_id="t", attempt=1, code="client", message="no", refused=True, pending=True)
-    told = json.loads(to_loop(failure, sender)).keys() & {"refused", "pending"}
-    assert len(told) == (2 if sender in ("0.6.0", None) else 0)
-
-
-def test_the_ledger_knows_a_refusal_that_an_older_loop_got_as_a_failure(tmp_path):
-    bench = bench_of(tmp_path, {"policy": {"masks": True}})
-    bench.worker.handle(task_of(bench, "describe").model_dump_json(), "0.5.0")
-    assert "refused" not in bench.stream.read("toy", START, 0)[-1].body and ledger_of(tmp_path)[0].what == "refusal"
 
 
 # --- epsilon

@@ -12,7 +12,7 @@ from quorate.learning.method import Examples
 from quorate.learning.retrieval import recalls
 from quorate.learning.training import accuracy
 from quorate.orchestrator.outcome.retrieval import mean_recalls
-from quorate.schemas.messages import ClientResult, Manifest, to_loop
+from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy
 from quorate.schemas.scores.retrieval import LONG_CAPTIONS
 from quorate.workers.governance.withheld_scores import allowed_part
@@ -105,9 +105,3 @@ def test_small_counts_and_private_scores_stay_at_a_site(counts, privacy, has_rec
     sent = allowed_part(evaluated(**counts), Policy(min_count=5), {"objective": "captions", "privacy": privacy})
     assert bool(sent.recalls) == bool(sent.baselines) == has_recalls and not sent.pooled_recalls
     assert [name in sent.metrics for name in LONG_CAPTIONS] == [has_long] * 3
-
-
-@pytest.mark.parametrize("loop", ["0.18.0", "0.37.0", "0.38.0"])
-def test_an_older_loop_gets_no_recalls(loop):
-    sent = to_loop(Manifest(run="r", task_id="t", attempt=1, worker="w", seconds=0, results=[evaluated()]), loop)
-    assert ("recalls" in sent) == ("baselines" in sent) == (loop == "0.38.0")

@@ -46,16 +46,6 @@ def trained(bench: Bench, model, base: int = 0) -> dict[str, torch.Tensor]:
     return bench.update(bench.do(task(bench, model, base)).results[0].update)
 
 
-def test_a_site_offers_no_half_to_an_older_coordinator_and_trains_on_none(tmp_path):
-    bench = at_site(tmp_path, **MASKED)
-    assert not described(bench).can_halve
-    tell(bench, uses_half=True)
-    model = bench.model()
-    failure = bench.fail(task(bench, model))
-    assert "upgrade the coordinator" in failure.message and not failure.refused
-    assert bench.do(task(bench, model, kind="evaluate")).results[0].metrics["examples"]
-
-
 @pytest.mark.parametrize(("method", "age"), [(LOGISTIC, 0), (LORA, 0), pytest.param(LORA, 2, marks=pytest.mark.slow)])
 def test_after_a_new_start_an_update_is_that_of_a_run_that_has_just_begun(tmp_path, method, age):
     bench = at_site(tmp_path, method=method, augment=("crop",) if method is LORA else ())

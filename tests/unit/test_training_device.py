@@ -26,7 +26,7 @@ from quorate.orchestrator.outcome.summary import trained_on
 from quorate.schemas.base import Choice, canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import ALL, Manifest, to_loop
+from quorate.schemas.messages import ALL
 from quorate.schemas.run_records import Event
 from tests.support.objectives import FOR_CLASSES
 from tests.support.toys import TOY, ToyBackbone, ToyTower, client, examples, experiment, setting
@@ -191,12 +191,6 @@ def test_a_task_trains_on_the_chosen_device_and_says_so(bench: Bench, monkeypatc
         done = bench.do(bench.office.task(kind, kind, ["flat-0", "noisy-0"], model=model))  # type: ignore[arg-type]
         assert done.device == "cpu of a test" and len(done.results) == 2
     assert asked == [2 * size, size]  # clients are evaluated one by one
-
-
-def test_only_a_loop_that_knows_the_device_hears_of_it() -> None:
-    manifest = Manifest(run="r", task_id="t", attempt=1, worker="w", seconds=1.0, device="cuda: H100")
-    heard = {sender: "H100" in to_loop(manifest, sender) for sender in (None, "0.3.0", "0.2.0", "")}
-    assert heard == {None: True, "0.3.0": True, "0.2.0": False, "": False}
 
 
 def test_the_report_counts_the_updates_of_each_device() -> None:

@@ -6,14 +6,13 @@ from pydantic import ValidationError
 from quorate.reports import visitors
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.visitors import VisitorsChoice
-from quorate.schemas.messages import ClientResult, to_loop
+from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores._doubt import Confidence, PooledDoubt
 from quorate.schemas.scores.visitors import MixCounts
 from quorate.schemas.zero_shot_share import ACCURACIES
 from quorate.workers.governance.withheld_scores import allowed_part
-from tests.support.messages import MANIFEST
 
 COMMON = {"images": 100, "main": 90, "mixed": (90, 90, 88, 85)}
 HELD_OUT = {0: 0.6, 0.25: 0.7, 0.5: 0.8, 0.75: 0.9}
@@ -76,13 +75,10 @@ def test_impossible_counts_are_refused(wrong):
         MixCounts(**COMMON | wrong)
 
 
-def test_the_counts_reach_neither_an_older_loop_nor_past_a_policy():
+def test_the_counts_do_not_get_past_a_policy():
     sums = Confidence.total([])
     doubt = PooledDoubt(validation=sums, folds=sums, test=sums)
     result = ClientResult(client="north", visitors={0: COMMON}, doubt=doubt)
-    for loop in ("0.9.0", "0.18.0", "0.32.0", None):
-        sent = to_loop(MANIFEST.model_copy(update={"results": (result,)}), loop)
-        assert ("visitors" in sent) == ("folds" in sent) == (loop is None)
     policies = (Policy(), Policy(min_count=5), Policy(per_class=False))
     assert [bool(allowed_part(result, policy).visitors) for policy in policies] == [True, False, False]
 

@@ -1,30 +1,24 @@
 """What a worker makes of a machine that fails: whose fault an error is, and what its processes do then."""
 
 import errno
-import json
 import os
 import subprocess
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from itertools import count
 from pathlib import Path
 from threading import Barrier, Event, current_thread
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 import torch
 from structlog.testing import capture_logs
 
-from quorate import __version__
 from quorate.compute import device
-from quorate.infra.state_store.stream import START
 from quorate.models import _reproducible
-from quorate.orchestrator.engine.effects.older_workers import refusal
-from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError, ConnectionTooSlow, DataError
 from quorate.schemas.experiment import SiteData
-from quorate.schemas.messages import BlobRef, TaskFailure
+from quorate.schemas.messages import TaskFailure
 from quorate.workers import celery_worker
 from quorate.workers.celery_worker import Process
 from quorate.workers.child_device import may_use
@@ -307,60 +301,6 @@ def test_an_image_that_a_failed_disk_holds_is_no_unreadable_one(bench: Bench, mo
     monkeypatch.setattr(Evaluator, "_evaluate", fails)
     failed = bench.fail(bench.office.task("evaluate", "t", ["flat-0"], model=model))
     assert failed.code == "infra" and "its disk cannot be read" in failed.message
-
-
-class TestVersions:
-    """A worker of another version than the run's says so, and both versions."""
-
-    def test_at_a_key_that_is_new_to_it(self, bench: Bench) -> None:
-        office = bench.office
-        newer = json.loads(office.blobs.get(office.setting))
-        newer["experiment"]["invented"] = 1
-        office.setting = office.put("newer.json", canonical(newer))
-        bench.worker.handle(office.task("describe", "t").model_dump_json(), "99.1")
-        told_of = TaskFailure.model_validate_json(bench.stream.read("toy", START, 0)[-1].body)
-        own = __version__
-        assert told_of.message == (
-            f"the run uses Quorate 99.1, but this worker uses {own} (install the same version on both machines)"
-        )
-        assert told_of.code == "client" and bench.worker.fault is None
-        bench.worker.shared, model = True, office.put("model", b"")
-        assert bench.fail(office.task("train", "u", ["flat-0"], model=model)).code == "infra"  # others can do it
-        assert bench.worker.fault is not None
-
-    def test_at_a_task_that_it_cannot_read(self, bench: Bench) -> None:
-        newer = json.loads(bench.office.task("describe", "t").model_dump_json()) | {"invented": 1}
-        bench.worker.handle(json.dumps(newer), "99.1")
-        told_of = TaskFailure.model_validate_json(bench.stream.read("toy", START, 0)[-1].body)
-        assert told_of.task_id == "t" and "the run uses Quorate 99.1, but this worker uses" in told_of.message
-
-    def test_to_a_loop_of_before_it_says_nothing_that_is_new_to_it(
-        self, bench: Bench, monkeypatch: pytest.MonkeyPatch
-    ) -> None:
-        def says(kind: str, clients: Sequence[str], sender: str | None) -> dict[str, Any]:
-            task = bench.office.task(kind, f"{kind}-{sender}", clients, model=None if kind == "describe" else model)
-            bench.worker.handle(task.model_dump_json(), sender)
-            said: dict[str, Any] = json.loads(bench.stream.read("toy", START, 0)[-1].body)
-            return said
-
-        def fails(*_: object) -> None:
-            raise DataError("cannot use 000.png")
-
-        model = bench.model()
-        described = says("describe", (), "")["outputs"]["description"]
-        held = json.loads(bench.office.blobs.get(BlobRef.model_validate(described)))
-        assert set(held) <= {"site", "clients", "held_out", "classes", "skipped", "domains", "fingerprint"}
-        monkeypatch.setattr(Evaluator, "_evaluate", fails)
-        monkeypatch.setattr(ClientTask, "_prepare", fails)
-        for kind, where in ("evaluate", "results"), ("train", ""):
-            new, old = says(kind, ["flat-0"], None), says(kind, ["flat-0"], "")
-            assert (new[where][0] if where else new)["unreadable"] is True
-            assert "unreadable" not in (old[where][0] if where else old)
-
-    def test_for_a_worker_of_before_the_loop_says_it(self) -> None:
-        said = refusal("the setting is not understood: unknown key 'experiment.public'; known: name, data")
-        assert "older version" in said and __version__ in said and "public" not in said
-        assert refusal("data set folder is empty") == "data set folder is empty"
 
 
 @pytest.mark.parametrize(

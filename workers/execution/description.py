@@ -1,4 +1,4 @@
-"""What a worker tells a run about its data, as far as the release of that run's loop understands it."""
+"""What a worker tells a run about its data."""
 
 import hmac
 from collections.abc import Iterable
@@ -16,7 +16,6 @@ from quorate.schemas.messages import Description, Task
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.splits import SplitChanges, SplitRecord
 from quorate.workers.execution.resources import Resources
-from quorate.workers.execution.run_data import split_fields
 from quorate.workers.execution.site import Site, recorded_by_client, shared_domains, site_secret
 from quorate.workers.execution.site_result import split_of
 from quorate.workers.privacy.image_history import Version, changes_since_earlier_runs, validation_images
@@ -25,15 +24,14 @@ from quorate.workers.privacy.protected_update import trial_seed
 
 def describe(
     experiment: Experiment, owners: Owners, record: SplitRecord | None, changes: SplitChanges | None,
-    resources: Resources, *, sender: str | None,
+    resources: Resources,
 ) -> Description:  # fmt: skip
-    """Return the whole description, which a site's gate then reduces. sender: the version of the loop."""
+    """Return the whole description, which a site's gate then reduces."""
     site = resources.site
-    has_labels = experiment.objective == "multi_label" and releases.UNKNOWN_LABELS.is_known_to(sender)
-    lists_classes = not site and experiment.aggregator.name != "mean" and releases.CLIENT_CLASSES.is_known_to(sender)
-    test = site_test(owners, experiment) if releases.SITE_TESTS.is_known_to(sender) else None
-    tells_release = (releases.SITE_RELEASE if site else releases.POOL_RELEASE).is_known_to(sender)
-    lists_filled = FILLED_FOLDS.is_sent(experiment.model_dump()) and releases.FILLED_FOLDS.is_known_to(sender)
+    has_labels = experiment.objective == "multi_label"
+    lists_classes = not site and experiment.aggregator.name != "mean"
+    test = site_test(owners, experiment)
+    lists_filled = FILLED_FOLDS.is_sent(experiment.model_dump())
     described = Description(
         site=site.name if site else None,
         clients={name: split_of(owner) for name, owner in owners.clients.items()},
@@ -42,31 +40,21 @@ def describe(
         skipped=len(owners.skipped),
         domains=shared_domains(owners, site.data if site else None),
         fingerprint=resources.features(experiment.model.backbone).backbone.fingerprint,
-        **split_fields(record, changes, sender),
-        stacks=not site and experiment.rounds.clients_per_task > 1 and releases.STACKS.is_known_to(sender),
+        split=record,
+        split_changes=changes,
         client_classes=_classes_by_client(owners) if lists_classes else {},
-        flags=releases.FLAGS.is_known_to(sender),
-        release=releases.release_of(__version__) if tells_release else 0,
+        release=releases.release_of(__version__),
         recorded=recorded_by_client(owners) if has_labels else None,
         shares_lone_labels=bool(has_labels and site and site.data.policy.share_lone_labels),
         review=test.review if test else None,
         gaps=test.gaps if test else None,
-        same_members=bool(site and site.data.policy.same_members and releases.NOTICES.is_known_to(sender)),
-        digests=_digests(owners, site, experiment) if site and releases.NOTICES.is_known_to(sender) else None,
+        same_members=bool(site and site.data.policy.same_members),
+        digests=_digests(owners, site, experiment) if site else None,
         filled_folds=filled_folds(owners) if lists_filled else None,
     )
-    if not releases.CHOSEN_IMAGES.is_known_to(sender):
-        described = _without_chosen(described)
-    if site and releases.IMAGE_CHANGES.is_known_to(sender) and not experiment.evaluate.all_images:
+    if site and not experiment.evaluate.all_images:
         return _with_changes(described, owners, site)
     return described
-
-
-def _without_chosen(described: Description) -> Description:
-    """The description for a loop that does not know images that may only train."""
-    clients = {name: split.model_copy(update={"unscored": 0}) for name, split in described.clients.items()}
-    gaps = described.gaps and described.gaps.model_copy(update={"chosen": ()})
-    return described.model_copy(update={"clients": clients, "gaps": gaps})
 
 
 def _with_changes(described: Description, owners: Owners, site: Site) -> Description:

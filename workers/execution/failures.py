@@ -12,16 +12,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Literal
 
-from pydantic import ValidationError
-
-from quorate import __version__
 from quorate.compute import device
 from quorate.compute.gpu_errors import first_line, gpu_failure, is_gpu_error
 from quorate.infra import memory
 from quorate.schemas.errors import (
     ApprovalPending,
     BlobError,
-    ConfigError,
     ConnectionTooSlow,
     DataError,
     GrantRefused,
@@ -100,21 +96,6 @@ def machine_fault(error: Exception) -> WorkerFault | None:
         reason = problem.why
     hint = memory.CURE if reason == memory.OUT_OF_MEMORY else GPU_CURE if gpu_failure(error) else ""
     return WorkerFault(f"the machine {socket.gethostname()} failed: {reason}", hint=hint) if reason else None
-
-
-def version_mismatch(error: BaseException, sender: str | None) -> ConfigError | None:
-    """The error for a message with keys or values that this version of Quorate does not know; None for any other error.
-
-    sender: see Worker.handle.
-    """
-    models = ("Task", "TaskReference", "Setting")
-    invalid = [e for e in _causes(error) if isinstance(e, ValidationError) and e.title in models]
-    if not any(error["type"] in ("extra_forbidden", "literal_error") for e in invalid for error in e.errors()):
-        return None
-    run = f"Quorate {sender}" if sender and sender.partition("+")[0] != __version__ else "another version of Quorate"
-    return ConfigError(
-        f"the run uses {run}, but this worker uses {__version__}", hint="install the same version on both machines"
-    )
 
 
 def is_timeout(error: Exception) -> bool:

@@ -91,12 +91,14 @@ class StallDetector:
 
 @contextlib.contextmanager
 def beating(
-    state: StateStore, task: Task | TaskReference, stall: StallDetector, watch: Callable[[], None] = lambda: None,
-    sender: str | None = None,
-) -> Iterator[None]:  # fmt: skip
+    state: StateStore,
+    task: Task | TaskReference,
+    stall: StallDetector,
+    watch: Callable[[], None] = lambda: None,
+) -> Iterator[None]:
     """While the block runs and does not stall, tell the run and the log what it is busy with, and send pulses.
 
-    watch: called as often, in the same thread, also during a stall. sender: the version of the run's loop.
+    watch: called as often, in the same thread, also during a stall.
     """
     began = logged_at = sent_at = time.monotonic()
 
@@ -112,7 +114,7 @@ def beating(
         valid_s = min(HEARTBEAT_S * max(1.0, (now - sent_at) / INTERVAL_S), LONGEST_HEARTBEAT_S)
         if stall.idle_s <= task.deadline_s:  # the tasks of the start have no other limit for a stall
             pulse(valid_s)
-        state.beat(task.run, task.attempt_id, valid_s, busy.to_heartbeat(sender) if busy else "")
+        state.beat(task.run, task.attempt_id, valid_s, busy.model_dump_json() if busy else "")
         sent_at = now
 
     try:

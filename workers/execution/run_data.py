@@ -4,7 +4,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import structlog
 
@@ -21,7 +20,6 @@ from quorate.data.splitting.split_records import require_known
 from quorate.data.splitting.train_test_overlap import find_overlap, find_shared_groups
 from quorate.infra.disk.files import store_errors
 from quorate.learning.privacy.units import check_units
-from quorate.schemas import releases
 from quorate.schemas.advice import Command, advise
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError, Refused
@@ -174,16 +172,6 @@ class RunData:
 
     def _key(self, run: str, seed: int) -> str:
         return digest(canonical([run, self._splitter.site, seed, self._splitter.data.model_dump(mode="json")]))
-
-
-def split_fields(record: SplitRecord | None, changes: SplitChanges | None, sender: str | None) -> dict[str, Any]:
-    """What a Description says of the split, as far as a loop of this version knows it (see `to_loop`)."""
-    if not releases.RELABELLED.is_known_to(sender):
-        record = record and record.without_labels()
-        changes = changes and changes.model_copy(update={"relabelled": None})
-    if not releases.SHARED_TESTS.is_known_to(sender):
-        changes = changes and changes.model_copy(update={"shared": 0})
-    return {"split": record if releases.SPLIT_RECORD.is_known_to(sender) else None, "split_changes": changes}
 
 
 def _with_leaks(changes: SplitChanges | None, owners: Owners) -> SplitChanges | None:

@@ -34,7 +34,6 @@ from quorate.learning.opening import load_method
 from quorate.learning.pipeline import Codec, expected_size, write_state
 from quorate.learning.setting import Setting
 from quorate.learning.training import one_thread
-from quorate.schemas import releases
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import (
@@ -65,14 +64,13 @@ from quorate.workers.execution.blob_client import BlobClient, FutureUpload
 from quorate.workers.execution.cache_filler import CacheFiller, encode_before_joining, slow_needs, within_deadline
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.description import describe, with_trial_seeds
-from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
+from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure
 from quorate.workers.execution.freed_memory import returning_freed_memory
 from quorate.workers.execution.gpu_watch import GpuWatch
 from quorate.workers.execution.head_start import HeadStart
 from quorate.workers.execution.heartbeat import StallDetector, beating, report
 from quorate.workers.execution.needed_features import needs_of
 from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, PrivateStore
-from quorate.workers.execution.rare_classes import fold_exposure, keeps_plain_split
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.site_capacity import check_capacity
@@ -94,7 +92,6 @@ class TaskOutput:
     """What a task produced, for each client and as a whole.
 
     encodes: images encoded besides those of the clients. device: where it trained, evaluated or merged.
-    exact: the results of an evaluation again, for programs of earlier releases. The gate has not reduced either yet.
     image_variant: that of the backbone whose features the clients used.
     """
 
@@ -102,7 +99,6 @@ class TaskOutput:
     outputs: dict[str, BlobRef] = field(default_factory=dict)
     encodes: int = 0
     device: torch.device = device.CPU
-    exact: tuple[ClientResult, ...] = ()
     image_variant: str = ""
 
     @property
@@ -147,11 +143,10 @@ class Worker:
             PrivateFiles(site.data.private, site.data.keep_days) if site else PrivateBlobs(self._blobs)
         )
 
-    def handle(self, text: str, sender: str | None = None) -> None:
+    def handle(self, text: str) -> None:
         """Execute the task in this JSON, and append a Manifest or a TaskFailure to the run's stream.
 
         A task that the run withdraws gets neither, and nor does a notice. Raises LedgerError if it cannot record one.
-        sender: the version of Quorate that sent it (see `to_loop`).
         """
         started = time.monotonic()
         self.error_type = None
@@ -161,7 +156,7 @@ class Worker:
             task = read_message(text)
         except ValidationError as e:
             log.error("cannot read the task", error=error_text(e, Task))
-            return self._refuse(text, version_mismatch(e, sender) or ConfigError("the task is not understood"))
+            return self._refuse(text, ConfigError("the task is not understood"))
         self._blobs.start_task(task.deadline_s, task.deadline_key)
         if self._gate:
             self._gate.begin(task)
@@ -169,12 +164,12 @@ class Worker:
                 self._gate.hear(task)
                 self.has_recorded_notice = True
                 return None
-        self._stall, self._sender = StallDetector(is_transferring=lambda: self._blobs.is_transferring), sender
+        self._stall = StallDetector(is_transferring=lambda: self._blobs.is_transferring)
         self._gpu = GpuWatch(task.deadline_s / 2, self._give_up)  # in time for another worker to get the task
         mark = mark_id(self.site.name if self.site else None, text)
         self._withdrawal = Withdrawal(task, mark, self.state, self._gate, self.end_process)
         try:
-            self._answer(task, started, sender)
+            self._answer(task, started)
         except Withdrawn:
             self.stopped = self._withdrawal.reason
             self._withdrawal.record()
@@ -201,11 +196,11 @@ class Worker:
         if self.on_hung_gpu:
             self.on_hung_gpu(reason)
 
-    def _answer(self, task: Task | TaskReference, started: float, sender: str | None) -> None:
-        heartbeats = beating(self.state, task, self._stall, self._watch, sender)
+    def _answer(self, task: Task | TaskReference, started: float) -> None:
+        heartbeats = beating(self.state, task, self._stall, self._watch)
         with structlog.contextvars.bound_contextvars(**logs.facts(task)), heartbeats:
             with queries_announced_to(self._gate.query if self._gate else None):
-                author, body = self._attempt(task, started, sender)
+                author, body = self._attempt(task, started)
             report(self.stream, task, author, body, until=self._blobs.deadline)
 
     def _refuse(self, text: str, reason: ConfigError) -> None:
@@ -231,7 +226,7 @@ class Worker:
             log.warning("pausing, because this connection is too slow for the task", seconds=round(until - now))
             time.sleep(until - now)
 
-    def _attempt(self, message: Task | TaskReference, started: float, sender: str | None) -> tuple[Author, str]:
+    def _attempt(self, message: Task | TaskReference, started: float) -> tuple[Author, str]:
         early_encodes = self._end_head_start(message.run)
         try:
             task = fetch_task(message, self._blobs)
@@ -239,19 +234,19 @@ class Worker:
                 self._gate.hear(task)
                 self._gate.admit(task, self._resources.read_setting(task.setting).experiment)
             with self._encoding_in_time(task):
-                output = self._describe(task, sender) if task.kind == "describe" else self._execute(task)
+                output = self._describe(task) if task.kind == "describe" else self._execute(task)
         except Exception as e:  # whatever a plugin or a library raises fails this task, not the worker
             if self.files and type(e) in (BlobError, StoreError):
                 raise
             self._withdrawal.check()  # a run that has ended deletes the inputs of its tasks
-            return "failure", to_loop(self._allowed(self._failure(message, e, sender)), sender)
+            return "failure", to_loop(self._allowed(self._failure(message, e)))
         activity.check()
         seconds, encodes = time.monotonic() - started, output.encodes + sum(r.encodes for r in output.results)
         manifest = Manifest(
             run=task.run, task_id=task.task_id, attempt=task.attempt, worker=self.name, results=output.results,
             outputs=output.outputs, encodes=early_encodes + encodes, seconds=seconds, device=output.device_name,
         )  # fmt: skip
-        body = to_loop(self._allowed(manifest), sender)
+        body = to_loop(self._allowed(manifest))
         sent = self._gate.summary(body) if self._gate else {}
         log.info("task done", kind=task.kind, clients=len(task.clients), seconds=round(seconds, 3), **sent)
         if task.kind == "describe":
@@ -283,12 +278,9 @@ class Worker:
     def _allowed(self, message: Message) -> Message:
         return self._gate.allowed_part(message) if self._gate else message
 
-    def _failure(self, task: Task | TaskReference, cause: Exception, sender: str | None) -> TaskFailure:
-        error = cause
-        if mismatch := version_mismatch(cause, sender):
-            error = WorkerFault(str(mismatch)) if isinstance(cause, WorkerFault) else mismatch
-        self.fault, self.error_type = machine_fault(error), type(cause)
-        failure, reason = task_failure(task, error, self.site), redact_urls(f"{type(cause).__name__}: {cause}")
+    def _failure(self, task: Task | TaskReference, cause: Exception) -> TaskFailure:
+        self.fault, self.error_type = machine_fault(cause), type(cause)
+        failure, reason = task_failure(task, cause, self.site), redact_urls(f"{type(cause).__name__}: {cause}")
         report_failure = log.info if isinstance(cause, ApprovalPending) else log.warning  # a run asks again and again
         news = {"is_news": True} if self.site and failure.refused else {}
         report_failure("task refused" if failure.refused else "task failed", kind=task.kind, error=reason, **news)
@@ -302,8 +294,6 @@ class Worker:
                 "if the run has finished, ask the coordinator for `{}`", Command("submit", Flag("resume", task.run))
             )
             log.warning("the URL of a model has expired", hint=hint)
-        if self._gate:
-            self._gate.has_refused = failure.refused
         if self.fault and self.may_leave_gpu and not self._needs_gpu and device.give_up(cause):
             self.unload_backbones()
             self.fault = None
@@ -328,10 +318,9 @@ class Worker:
                 self._blobs.deadline_key = "rounds.task_s"
         run = self._by_variant if method.traits.mixed else self._clients
         output = run(task, setting, method) if task.clients else TaskOutput()  # such a task only brings the model
-        if task.kind != "evaluate":
-            return output
-        keep_result(task, self._resources, output.results)
-        return replace(output, exact=output.results)
+        if task.kind == "evaluate":
+            keep_result(task, self._resources, output.results)
+        return output
 
     def _by_variant(self, task: Task, setting: Setting, method: Method) -> TaskOutput:
         """Train or evaluate clients whose models take different inputs."""
@@ -368,7 +357,7 @@ class Worker:
     def _deliver(self, task: Task, results: Sequence[ClientResult]) -> None:
         """Give the site its model and the run its scores, ahead of the answer."""
         keep_early_result(task, self._resources, results)
-        send_early(self._allowed(early_manifest(task, self.name, results)), self.stream, self._sender)
+        send_early(self._allowed(early_manifest(task, self.name, results)), self.stream)
 
     def _device(self, setting: Setting, method: Method, parameters: int) -> torch.device:
         """Where a task works that trains so many bytes of parameters at the same time."""
@@ -387,13 +376,7 @@ class Worker:
                 training_device.check(setting.experiment)
         if self._gate and task.clients:
             self._gate.admit_owners(self._present(task), [s.client for s in task.clients if task.kind == "train"])
-            if task.kind == "train":
-                self._warn_of_folds(self._gate, task, setting)
         return setting, method
-
-    def _warn_of_folds(self, gate: Gate, task: Task, setting: Setting) -> None:
-        if exposure := fold_exposure(setting.experiment, self._resources.owners_in(task), self._sender):
-            gate.record_exposures(task.run, [exposure])
 
     def _present(self, task: Task) -> Iterator[Owner]:
         """The owners of a task, without the images that were deleted since the run began."""
@@ -411,7 +394,7 @@ class Worker:
                 raise
             raise WorkerFault(f"the machine {socket.gethostname()} lacks something that the run needs: {e}") from e
 
-    def _describe(self, task: Task, sender: str | None) -> TaskOutput:
+    def _describe(self, task: Task) -> TaskOutput:
         """Upload which clients, classes and domains there are here, and with how many images."""
         setting = self._resources.read_setting(task.setting)
         experiment = setting.experiment
@@ -420,11 +403,8 @@ class Worker:
             load("quorate.learning.methods", experiment.method, allowed=self._resources.allowed)
         activity.report("listing files")
         owners, record, changes = self._resources.begin(setting, task.run)
-        if self.site and keeps_plain_split(self.site, task.run, setting, owners, sender):
-            plain = setting.model_copy(update={"experiment": experiment.with_all_labels(False)})
-            owners, record, changes = self._resources.begin(plain, task.run)
         activity.report("loading the backbone")
-        if self.site and releases.LONG_LISTINGS.is_known_to(sender):  # such a run has waited while the listing advanced
+        if self.site:  # the run has waited while the listing advanced
             self._blobs.start_task(task.deadline_s, task.deadline_key)
         if self._gate:
             training = [name for name, owner in owners.clients.items() if len(owner.parts.train)]
@@ -432,13 +412,8 @@ class Worker:
             check_capacity(experiment, owners, self._resources)
         with self._encoding_in_time(task):
             encode_before_joining(task, owners, self._resources)
-        description = describe(experiment, owners, record, changes, self._resources, sender=sender)
-        if (
-            self.site
-            and experiment.privacy
-            and experiment.secure_aggregation
-            and releases.TRIAL_SEEDS.is_known_to(sender)
-        ):
+        description = describe(experiment, owners, record, changes, self._resources)
+        if self.site and experiment.privacy and experiment.secure_aggregation:
             description = with_trial_seeds(description, experiment, task, self.site.data.key_holder)
         uploaded, _ = self._blobs.upload(task.outputs["description"], canonical(self._allowed(description)))
         return TaskOutput(outputs={"description": uploaded})

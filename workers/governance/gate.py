@@ -50,7 +50,7 @@ log = structlog.get_logger()
 class Gate:
     """The gate of one worker process, for one task at a time. Everything that records raises LedgerError.
 
-    sent: the lines of the current task. has_refused: its failure is a refusal, which older loops are not told.
+    sent: the lines of the current task.
     """
 
     def __init__(self, site: SiteData, stream: StreamWriter) -> None:
@@ -62,7 +62,6 @@ class Gate:
     def begin(self, task: Header | None) -> None:
         """Turn to a new task; None if it cannot be read. Nothing may be uploaded until it is admitted."""
         self.sent: list[SentRecord] = []
-        self.has_refused = False
         self._splits_numbers = False
         self._facts: dict[str, Any] = {}
         self._admitted: Experiment | None = None
@@ -71,12 +70,9 @@ class Gate:
             self._facts = {"run": task.run, "task_id": task.task_id, "kind": task.kind, "version": task.base}
 
     def hear(self, task: Task) -> None:
-        """Record the exposures of which the task gives notice."""
-        self.record_exposures(task.run, task.notice.exposures if task.notice else ())
-
-    def record_exposures(self, run: str, exposures: Iterable[str]) -> None:
-        """Record and log each way in which the run's sums single this site out, once."""
-        said = [(run, exposure) for exposure in exposures]
+        """Record and log each way in which the task says that the run's sums single this site out, once."""
+        run = task.run
+        said = [(run, exposure) for exposure in (task.notice.exposures if task.notice else ())]
         if self._told.issuperset(said):
             return
         try:
@@ -194,13 +190,13 @@ class Gate:
         data = body.encode()
         if not self.sent or self.sent[-1].sha256 != digest(data):
             content = json.loads(body)
-            what: Sent = "answer" if author == "manifest" else "refusal" if self.has_refused else "failure"
+            what: Sent = "answer" if author == "manifest" else "refusal" if content.get("refused") else "failure"
             self._facts |= {"run": run, "task_id": content.get("task_id", "")}
             self._record(what, "stream", data, content=content)
         return self._stream.append(run, author, body)
 
     def record_stop(self, reason: str) -> None:
-        """Record that the task ends without an answer. It counts as a failure, which earlier releases can read."""
+        """Record that the task ends without an answer. It counts as a failure."""
         self._record("failure", NOWHERE, b"", content={"message": reason})
 
     def summary(self, answer: str) -> dict[str, object]:

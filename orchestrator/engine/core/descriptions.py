@@ -5,7 +5,6 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from quorate.schemas._site_classes import unknown_class
-from quorate.schemas.causes import OlderWorker, classify
 from quorate.schemas.messages import Description
 from quorate.schemas.names import alike, difference, reading
 
@@ -16,12 +15,6 @@ class CheckedDescriptions:
 
     fitting: list[Description] = field(default_factory=list)
     refused: dict[str, str] = field(default_factory=dict)
-
-    @property
-    def older(self) -> list[str]:
-        """The sites whose workers do not know a key of the experiment."""
-        causes = (OlderWorker.NAMES_ITS_VERSION, OlderWorker.OTHER_VERSION)
-        return [site for site, reason in self.refused.items() if classify(OlderWorker, reason) in causes]
 
 
 def objection(

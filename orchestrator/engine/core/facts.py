@@ -114,12 +114,10 @@ class Setback(Fact):
 
 @dataclass(frozen=True)
 class Failed(Fact):
-    """A worker says that a task cannot be done. words: why, for the journal. is_refusal: its site leaves the run."""
+    """A worker says that a task cannot be done. If it is a refusal, its site leaves the run."""
 
     task: OpenTask
     failure: TaskFailure
-    words: str
-    is_refusal: bool
     at: float
 
 
@@ -414,7 +412,7 @@ class StageAnswered(Fact):
     """The answer to a task of the start, or why its worker cannot do it.
 
     description: for a task `describe`, what the site holds, or why it cannot take part.
-    drops_out: the site cannot do the task, and is not asked again. is_provisional: it is asked again in a simpler way.
+    drops_out: the site cannot do the task, and is not asked again.
     """
 
     task: OpenTask
@@ -422,7 +420,6 @@ class StageAnswered(Fact):
     at: float
     description: Description | str | None = None
     drops_out: bool = False
-    is_provisional: bool = False
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,6 @@ from itertools import accumulate
 
 from quorate.orchestrator.engine.core.facts import Timed
 from quorate.orchestrator.engine.core.state import RunState
-from quorate.schemas import releases
 from quorate.schemas.messages import SHORTEST_SHARE, Portion
 from quorate.schemas.run_records import OpenTask, Pace
 
@@ -22,11 +21,8 @@ def with_portions(state: RunState, tasks: tuple[OpenTask, ...]) -> tuple[OpenTas
     """Return the training tasks with their portions. One that several owners share gets none, and stays whole."""
     if not state.spec.short_tasks:
         return tasks
-    older = {d.site for d in state.descriptions if d.site and not releases.SHORT_TASKS.is_known_to(d.release)}
     usual_s = _usual_s(state)
-    return tuple(
-        task if task.site in older or len(task.clients) > 1 else _shortened(state, task, usual_s) for task in tasks
-    )
+    return tuple(task if len(task.clients) > 1 else _shortened(state, task, usual_s) for task in tasks)
 
 
 def _usual_s(state: RunState) -> float:

@@ -38,7 +38,7 @@ def encodes_first(plan: Plan) -> bool:
 class Batches:
     """Gives each site one batch of tasks after another, for as long as it makes progress. None is the pool.
 
-    A site that fails or has an older worker encodes the rest in the rounds, which report what is wrong.
+    A site that fails encodes the rest in the rounds, which report what is wrong.
     has_captions: each image counts again for its captions. has_public: the pool encodes public images for its merges.
     allowance: how many more images each site may say that it has encoded. silent: sites that have stopped answering.
     asked: the ids of each site's current batch.

@@ -80,9 +80,6 @@ def first_warnings(plan: Plan, descriptions: Collection[Description]) -> Iterato
     yield from vote_rules.warnings(plan, vote_rules.of_descriptions(descriptions))
     yield from vote_rules.codec_warnings(plan)
     yield from owner_count_warnings(plan, len(vote_rules.of_descriptions(descriptions)))
-    older = [description.site or "the pool" for description in descriptions if not description.flags]
-    if older and plan.has_outline and not plan.experiment.privacy:
-        yield f"this model cannot flag unfamiliar images: a new run needs Quorate 0.9 or later at {', '.join(older)}"
 
 
 def late_site_warnings(plan: Plan, descriptions: Sequence[Description]) -> Iterator[str]:

@@ -10,7 +10,6 @@ from quorate.infra.queues.bus import LocalBus, delivery_id
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator.engine.effects.publisher import Publisher
 from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas import releases
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import VISITORS
 from quorate.schemas.run_records import Commit, Final, OpenTask, home
@@ -53,7 +52,7 @@ def _unscored_sites(commits: Commits, last: Commit) -> dict[str, str]:
     for d in last.descriptions:
         groups = {home(client, last.assignment, last.models[last.version]) for client in d.clients}
         is_unscored = scored.isdisjoint(d.clients | d.held_out) and d.site not in last.refused
-        if d.site and is_unscored and releases.SECOND_DELIVERY.is_known_to(d.release) and len(groups) <= 1:
+        if d.site and is_unscored and len(groups) <= 1:
             group_by_site[d.site] = groups.pop() if groups else _group_of_visitor(d.site, last)
     return group_by_site
 

@@ -1,21 +1,19 @@
 """What the start works out between its stages: the setting that the sites agree on, and the model of version 0."""
 
-from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 
 from quorate.learning.method import State
 from quorate.orchestrator.engine.core.descriptions import CheckedDescriptions, classes_of
-from quorate.orchestrator.engine.core.start import active_clients, start_of
+from quorate.orchestrator.engine.core.start import start_of
 from quorate.orchestrator.engine.effects import running_sum, sum_width
 from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.engine.effects.continuation import Continuation
 from quorate.orchestrator.engine.effects.events import described_facts, first_warnings
 from quorate.orchestrator.engine.effects.first_estimate import checked_estimate
 from quorate.orchestrator.engine.effects.first_state import read_first_state
-from quorate.orchestrator.engine.effects.older_workers import dispensable_needs
-from quorate.orchestrator.experiment import constant_rules, fold_rules, label_rules, masked_folds, starting_model
+from quorate.orchestrator.experiment import fold_rules, label_rules, masked_folds, starting_model
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.experiment.renamed_classes import Renames
 from quorate.schemas.advice import for_caller
@@ -26,7 +24,6 @@ from quorate.schemas.names import unknown_names
 from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.schemas.run_records import OpenTask
 from quorate.schemas.splits import EarlierRun
-from quorate.schemas.worker_needs import Need
 
 LARGEST_STATE = 4 * 1024**3
 """Bytes of the tensors of version 0: adapters, or all of a CLIP."""
@@ -56,27 +53,8 @@ def earlier_run(context: Context) -> EarlierRun | None:
 # --- the setting
 
 
-def simpler_setting(context: Context, checked: CheckedDescriptions) -> Setting | None:
-    """Return a setting with which the sites must describe their data again; None if this one suits them."""
-    return _for_older_sites(context, checked) or _without_folds(context, checked)
-
-
-def _for_older_sites(context: Context, checked: CheckedDescriptions) -> Setting | None:
-    """The setting without what older sites lack, if they can then take part. Records what that costs."""
-    setting = context.plan.first_setting
-    sites: dict[Need, list[str]] = defaultdict(list)
-    for site, reason in checked.refused.items():
-        for need in dispensable_needs(reason, setting):
-            sites[need].append(site)
-    for need, older in sites.items():
-        setting = need.without(setting) or setting
-        record = context.note if need.is_harmless else context.warn
-        record(f"{need.loss}: {', '.join(older)} must be upgraded for {need.name}")
-    return setting if sites else None
-
-
-def _without_folds(context: Context, checked: CheckedDescriptions) -> Setting | None:
-    """The setting without `use_all_labels`, if the sites' data do not suit it. Records why."""
+def drops_folds(context: Context, checked: CheckedDescriptions) -> bool:
+    """Return whether the run must do without `use_all_labels`, because the sites' data do not suit it. Records why."""
     experiment = context.plan.experiment
     with failing_the_run(context):
         classes = len(starting_model.classes_of(experiment, classes_of(checked.fitting)))
@@ -85,8 +63,7 @@ def _without_folds(context: Context, checked: CheckedDescriptions) -> Setting | 
         context.note(f"{fold_rules.PLAIN_SPLIT}: {reason}")
     elif reason := context.plan.against_folds(checked.fitting, classes):
         context.warn(f"{fold_rules.PLAIN_SPLIT}: {reason}")
-    plain = experiment.with_all_labels(False)
-    return context.plan.first_setting.model_copy(update={"experiment": plain}) if reason else None
+    return bool(reason)
 
 
 def agree(context: Context, descriptions: tuple[Description, ...]) -> Setting:
@@ -97,7 +74,6 @@ def agree(context: Context, descriptions: tuple[Description, ...]) -> Setting:
         hint = "same weights, architecture and preprocessing are needed everywhere"
         raise RunFailed(f"run {context.run}: the workers hold {len(fingerprints)} different backbones", hint=hint)
     with failing_the_run(context):
-        constant_rules.check_owners(plan, active_clients(context.state, descriptions))
         classes, left_out = _common_classes(context, descriptions)
     return Setting(
         experiment=plan.sealed_experiment,
@@ -105,7 +81,7 @@ def agree(context: Context, descriptions: tuple[Description, ...]) -> Setting:
         fingerprint=fingerprints[0],
         split=None if plan.experiment.sites else descriptions[0].split,
         earlier=earlier_run(context) if plan.experiment.sites else None,
-        flags=plan.has_outline and all(site.flags for site in descriptions),
+        flags=plan.has_outline,
         left_out_labels=left_out,
         penalty_unit=plan.penalty_unit,
         constants_once=plan.constants_once,

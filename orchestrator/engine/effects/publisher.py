@@ -52,7 +52,7 @@ def has_outlived_keys(blobs: BlobStore, failure: TaskFailure) -> bool:
 
     Raises BlobUnavailable until there are new keys, so that the run waits for them as in an outage.
     """
-    refusals = (Cause.KEY_EXPIRED, Cause.KEYS_RENEWED, Cause.DOWNLOAD_REFUSED, Cause.UPLOAD_REFUSED)
+    refusals = (Cause.KEY_EXPIRED, Cause.KEYS_RENEWED)
     if failure.code == "client" or classify(Cause, failure.message) not in refusals:
         return False
     if not has_token(blobs.grant(keys.probe(failure.run), "GET", 1)):

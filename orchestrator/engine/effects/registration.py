@@ -16,9 +16,7 @@ from quorate.orchestrator.engine.core.descriptions import objection
 from quorate.orchestrator.engine.effects import sum_width
 from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.engine.effects.events import adapters, late_site_warnings, site_facts
-from quorate.orchestrator.engine.effects.older_workers import why_refused
 from quorate.orchestrator.engine.effects.versions import Versions
-from quorate.orchestrator.experiment import label_rules
 from quorate.orchestrator.experiment.late_sites import against_late_site
 from quorate.orchestrator.privacy.mechanism import tried_at_key_holder
 from quorate.orchestrator.storage import keys
@@ -70,7 +68,7 @@ class Registration:
     def _read(self, task: OpenTask, answer: Manifest | TaskFailure) -> Description | str:
         context = self.context
         if isinstance(answer, TaskFailure):
-            return why_refused(answer.message, self.versions.setting())
+            return answer.message
         description = received(context.runtime.blobs, context.run, task, answer)
         if isinstance(description, str):
             return description
@@ -83,7 +81,6 @@ class Registration:
         classes = (*(agreed.classes or ()), *agreed.left_out_labels)
         return (
             objection(late, state.descriptions, fingerprint=agreed.fingerprint, classes=classes)
-            or label_rules.against_worker(agreed.experiment, late)
             or next(filter(None, (mode.against_site(state, late) for mode in state.rules.modes)), "")
             or against_late_site(context.plan, agreed, state.descriptions, late)
             or sum_width.against_late_site(context, late)

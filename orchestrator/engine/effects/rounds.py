@@ -6,7 +6,7 @@ from quorate.learning.method import State
 from quorate.orchestrator.engine.core import actions, facts
 from quorate.orchestrator.engine.core.actions import Action
 from quorate.orchestrator.engine.core.state import Phase
-from quorate.orchestrator.engine.effects import awaited_clients, lost_tasks, older_workers, unwanted_tasks
+from quorate.orchestrator.engine.effects import awaited_clients, lost_tasks, unwanted_tasks
 from quorate.orchestrator.engine.effects.admission import Admission
 from quorate.orchestrator.engine.effects.aggregation import Aggregation
 from quorate.orchestrator.engine.effects.context import Context, Effects
@@ -103,11 +103,9 @@ class RoundEffects(Effects):
 
     def fail(self, task: OpenTask, failure: TaskFailure, at: float) -> Iterator[Action]:
         """As Effects. Raises RunFailed if the run cannot read its own data."""
-        words = older_workers.refusal(failure.message)
-        is_refusal = task.site is not None and older_workers.is_refusal(failure, task.site)
-        yield facts.Failed(task, failure, words, is_refusal, at)
+        yield facts.Failed(task, failure, at)
         if task.kind not in ("describe", "merge"):
-            self.admission.discard(task, words, is_unreadable=failure.unreadable)
+            self.admission.discard(task, failure.message, is_unreadable=failure.unreadable)
 
     def hear_early(self, manifest: Manifest) -> None:
         """As Effects. The task runs in this process, and is not over yet."""

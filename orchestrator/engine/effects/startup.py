@@ -14,12 +14,11 @@ from quorate.orchestrator.engine.core.actions import Action, EndStage, Send, Sho
 from quorate.orchestrator.engine.core.descriptions import CheckedDescriptions
 from quorate.orchestrator.engine.core.start import Describe, Init, Stage, start_of
 from quorate.orchestrator.engine.core.state import ATTEMPTS
-from quorate.orchestrator.engine.effects import awaited_clients, encoding, first_version, older_workers
+from quorate.orchestrator.engine.effects import awaited_clients, encoding, first_version
 from quorate.orchestrator.engine.effects.context import Context, Effects
 from quorate.orchestrator.engine.effects.other_sums import OtherSums
 from quorate.orchestrator.engine.effects.publisher import OUTPUTS, Publisher
 from quorate.orchestrator.engine.effects.registration import read_description
-from quorate.orchestrator.experiment import label_rules
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import too_few_owners
 from quorate.orchestrator.privacy import key_holder_client
@@ -118,12 +117,10 @@ class Startup(Effects):
 
     def _describe(self) -> Steps[tuple[Description, ...]]:
         """Sites that do not answer in time, and are not needed, may join later."""
-        name = "describe"
-        checked = yield from self._ask_for_descriptions(name)
-        while simpler := first_version.simpler_setting(self.context, checked):
-            yield from self._replan(self.context.plan.reduced_to(simpler))
-            name += "-again"
-            checked = yield from self._ask_for_descriptions(name)
+        checked = yield from self._ask_for_descriptions("describe")
+        if first_version.drops_folds(self.context, checked):
+            yield from self._replan(self.context.plan.without_folds())
+            checked = yield from self._ask_for_descriptions("describe-again")
         yield facts.Described(tuple(checked.fitting), checked.refused)
         self.missing = tuple(map(self._as_invitation, [*self.state.open.values(), *self.state.expired.values()]))
         clients = start.active_clients(self.state, checked.fitting)
@@ -302,18 +299,13 @@ class Startup(Effects):
         description = read_description(runtime.blobs, task, manifest.outputs["description"])
         if isinstance(description, str):
             return description
-        reason = label_rules.against_worker(experiment, description)
-        return reason or tried_at_key_holder(description, experiment, self.run, runtime.key_holder)
+        return tried_at_key_holder(description, experiment, self.run, runtime.key_holder)
 
     def fail(self, task: OpenTask, failure: TaskFailure, at: float) -> Iterator[Action]:
-        """As Effects. An older site is asked again without what it lacks, if the run can do without that."""
-        setting = self.context.plan.first_setting
+        """As Effects."""
+        reason = failure.message
         describes = task.kind == "describe"
-        if describes and older_workers.dispensable_needs(failure.message, setting):
-            yield facts.StageAnswered(task, failure.message, at, description=failure.message, is_provisional=True)
-            return
-        reason = older_workers.why_refused(failure.message, setting)
-        refusing_site = task.site if task.site and older_workers.is_refusal(failure, task.site) else None
+        refusing_site = task.site if failure.refused else None
         yield facts.StageAnswered(task, reason, at, reason if describes else None, drops_out=not refusing_site)
         if refusing_site:
             yield facts.Refused(refusing_site, reason, at)

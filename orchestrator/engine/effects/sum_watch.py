@@ -12,7 +12,6 @@ from quorate.orchestrator.privacy import exposures
 from quorate.orchestrator.storage import sum_members
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
-from quorate.schemas import releases
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.exposure import Exposure, Notice, news, notices, told_to
 from quorate.schemas.run_records import OpenTask
@@ -66,11 +65,11 @@ class SumWatch:
             self._tell_journal(at)
 
     def notice(self, task: OpenTask) -> Notice | None:
-        """Return what a task tells its site; None if there is nothing to say, or its worker is too old."""
+        """Return what a task tells its site; None if there is nothing to say."""
         if not (task.site and (self.exposed or self.plan.members)):
             return None
         site = next((d for d in self.state.descriptions if d.site == task.site), None)
-        if site is None or not releases.NOTICES.is_known_to(site.release):
+        if site is None:
             return None
         said = told_to(task.site, self.exposed)
         if site.same_members:
@@ -139,19 +138,6 @@ class SumWatch:
         dumped = [exposure.model_dump(mode="json") for exposure in self.exposed]
         note = {"note": self._note} if self._note else {}
         self.journal.record("exposed", at, state.version, exposures=dumped, **note)
-        for site in sorted(notices(self.exposed)):
-            if reason := self._why_untold(site):
-                self.journal.record("warned", at, state.version, reason=f"{reason}: tell its owner")
-
-    def _why_untold(self, site: str) -> str:
-        """Why the owner of an exposed site may not learn of it; empty if its ledger gets the notice."""
-        if site not in self.state.rules.sites:
-            return f"{site} is not in this run, so it learns that it is singled out only if it still connects"
-        described = next((one for one in self.state.descriptions if one.site == site), None)
-        sent_digests = any(member.digests for other in self._others for member in other.at(site))
-        takes_notices = releases.NOTICES.is_known_to(described.release) if described else sent_digests
-        return (
-            ""
-            if takes_notices
-            else f"{site} learns that it is singled out only from release {releases.NOTICES.release} on"
-        )
+        for site in sorted(notices(self.exposed).keys() - set(state.rules.sites)):
+            reason = f"{site} is not in this run, so it learns that it is singled out only if it still connects"
+            self.journal.record("warned", at, state.version, reason=f"{reason}: tell its owner")

@@ -20,7 +20,6 @@ from quorate.orchestrator.engine.effects.sum_watch import SumWatch
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import temporary
 from quorate.orchestrator.storage.commits import KEEP_EVERY
-from quorate.schemas import releases
 from quorate.schemas.base import canonical
 from quorate.schemas.causes import Stop
 from quorate.schemas.decisions import Closed
@@ -108,7 +107,7 @@ class Versions:
         context.journal.record("committed", at, state.version)
 
     def store_last_setting(self) -> None:
-        """If the run has stopped, store a setting that tells workers of any release that this version is the last."""
+        """If the run has stopped, store a setting that tells workers that this version is the last."""
         state = self.state
         self.last_setting = None
         if not state.stop:
@@ -123,10 +122,8 @@ class Versions:
         return Setting.model_validate_json(self.commits.blobs.get(self.state.commit.setting))
 
     def _lacking_sites(self) -> tuple[str, ...]:
-        """The sites that an early model has not learned from; none if a worker is too old to be told."""
+        """The sites that an early model has not learned from."""
         state = self.state
-        if not all(releases.LACKING_SITES.is_known_to(site.release) for site in state.descriptions):
-            return ()
         late = state.restart.sites if state.restart and not state.first_version else ()
         waiting = {site for site in late if not state.status(site).has_refused}
         return tuple(sorted(state.sites_asked_to("describe") | waiting))

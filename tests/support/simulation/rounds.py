@@ -23,7 +23,7 @@ class MadeUpRounds(Effects):
         yield facts.Arrived(manifest, at)
 
     def fail(self, task, failure, at):
-        yield facts.Failed(task, failure, failure.message, failure.refused, at)
+        yield facts.Failed(task, failure, at)
 
     def _send(self, send):
         for task in send.tasks:

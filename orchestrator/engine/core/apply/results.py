@@ -59,11 +59,11 @@ def fail(state: RunState, failed: facts.Failed) -> Iterator[JournalEntry]:
         records.remove_task(state, task.task_id)
         state.closing[task.group] = state.closing[task.group].model_copy(update={"reason": failed.failure.message})
     else:
-        if task.site and failed.is_refusal:
+        if task.site and failed.failure.refused:
             yield from records.refuse_site(state, task.site, failed.failure.message, failed.at)
         records.finish_task(state, task)
         for client in task.clients:
-            yield from lose(state, facts.ResultLost(task, client, failed.words, failed.at))
+            yield from lose(state, facts.ResultLost(task, client, failed.failure.message, failed.at))
 
 
 def release(state: RunState, released: facts.Released) -> Iterator[JournalEntry]:

@@ -24,7 +24,6 @@ def begin(state: RunState, begun: facts.StageBegun) -> None:
     start.read = {}
     start.given_up = {}
     start.attempts = {}
-    start.is_provisional = False
     start.began = begun.at
     start.end = begun.at + state.rules.experiment.start_s
     state.pause = None
@@ -42,7 +41,6 @@ def answer(state: RunState, answered: facts.StageAnswered) -> Iterator[JournalEn
     start.answers[task_id] = answered.answer
     start.attempts[task_id] = answered.task.attempt
     start.given_up.pop(task_id, None)
-    start.is_provisional |= answered.is_provisional
     if answered.description is not None:
         start.read[task_id] = answered.description
     if isinstance(answered.description, Description):

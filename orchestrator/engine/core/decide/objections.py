@@ -45,7 +45,7 @@ def _current(state: RunState) -> Objection | None:
 def _has_heard_all(state: RunState) -> bool:
     """Whether the descriptions are as complete as they will get soon. Until then, the start waits as usual."""
     stage = start.start_of(state)
-    if not isinstance(stage.stage, start.Describe) or stage.is_provisional:
+    if not isinstance(stage.stage, start.Describe):
         return False
     statuses = map(state.status, start.sites_without_answer(state))
     is_stuck = all(status.name == "silent" or status.until == -inf for status in statuses)

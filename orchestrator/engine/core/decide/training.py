@@ -67,8 +67,7 @@ def _may_stack(state: RunState, group: str) -> bool:
     if not state.rules.may_stack:
         return False
     model = state.model_blobs[state.rounds[group].base][group]
-    is_small = max(state.spec.in_flight, state.spec.quorum) * model.size <= LARGEST_STACKED_ROUND
-    return is_small and all(description.stacks for description in state.descriptions)
+    return max(state.spec.in_flight, state.spec.quorum) * model.size <= LARGEST_STACKED_ROUND
 
 
 def training_tasks(
