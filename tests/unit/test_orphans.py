@@ -7,10 +7,12 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 
 from quorate.infra.disk.file_locks import locked
-from quorate.infra.local.orphans import Process, orphans_of, stop_orphans
+from quorate.infra.local import orphans
+from quorate.infra.local.orphans import orphans_of, stop_orphans
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows who shares a lock")
 
@@ -29,7 +31,8 @@ sys.stdin.read()
 def family(tmp_path: Path) -> Iterator[tuple[subprocess.Popen[bytes], list[int]]]:
     command = [sys.executable, "-c", PARENT, tmp_path / "lock"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent:
-        pids = [int(pid) for _ in range(2) for pid in parent.stdout.readline().split()]
+        lines = sorted((parent.stdout.readline() for _ in range(2)), key=len)  # the polite child first
+        pids = [int(pid) for line in lines for pid in line.split()]
         yield parent, pids
     for pid in filter(runs, pids):
         os.kill(pid, signal.SIGKILL)
@@ -57,15 +60,24 @@ def test_orphans_are_stopped_with_their_children_and_a_reader_of_the_file_is_not
         assert is_spared and not any(map(runs, pids)) and locked(lock)
 
 
-def test_a_process_with_the_id_of_an_ended_one_is_left_alone(family) -> None:
+def test_a_process_with_the_id_of_an_ended_one_is_left_alone(family, monkeypatch: pytest.MonkeyPatch) -> None:
     pid = family[1][0]
-    stop_orphans([Process(pid, session=pid, started=1)], within_s=0.0)
+    with monkeypatch.context() as patch:
+        patch.setattr(psutil.Process, "_get_ident", lambda _: (pid, 0.01))  # it started just after the boot
+        ended = psutil.Process(pid)
+    stop_orphans([ended], within_s=0.0)
     assert runs(pid)
 
 
-def test_a_killed_orphan_is_waited_for_even_without_a_grace_period(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_killed_orphan_is_waited_for_even_without_a_grace_period(family, monkeypatch: pytest.MonkeyPatch) -> None:
     is_running = [False, True, True]  # the answers, from the last to the first
-    monkeypatch.setattr(Process, "send", lambda *_: None)
-    monkeypatch.setattr(Process, "is_running", lambda _: is_running.pop())
-    stop_orphans([Process(2, session=1, started=1)], within_s=0.0)
+    monkeypatch.setattr(orphans, "_is_running", lambda _: is_running.pop())
+    stop_orphans([psutil.Process(family[1][2])], within_s=0.0)
     assert is_running == []
+
+
+def test_an_orphan_that_nobody_reaps_has_ended(family, monkeypatch: pytest.MonkeyPatch) -> None:
+    child, answers, poll = psutil.Process(family[1][0]), [], orphans.poll
+    monkeypatch.setattr(orphans, "poll", lambda *asked: answers.append(poll(*asked)))
+    stop_orphans([child])
+    assert answers == [True, True] and child.status() == psutil.STATUS_ZOMBIE

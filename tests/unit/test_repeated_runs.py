@@ -48,7 +48,7 @@ def test_runs_leave_no_backbone_alive(asked, tmp_path, monkeypatch, run):
 
 def test_memory_is_collected_and_then_trimmed_whenever_it_has_grown_by_a_tenth(monkeypatch):
     calls, pages, leftovers = [], [0], freed_memory.Leftovers()
-    monkeypatch.setattr(freed_memory, "_resident_pages", lambda: pages[0])
+    monkeypatch.setattr(freed_memory, "_resident_bytes", lambda: pages[0])
     monkeypatch.setattr(gc, "collect", lambda: calls.append(pages[0]))
     monkeypatch.setattr(freed_memory, "_of_glibc", lambda name: lambda _: calls.append(name))
     for before, after in ((0, 100), (100, 104), (104, 108), (108, 112), (112, 116), (50, 60)):

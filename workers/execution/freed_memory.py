@@ -9,7 +9,8 @@ import gc
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from pathlib import Path
+
+import psutil
 
 MANY_IMAGES = 4096
 """An owner with more images is large. The copies of smaller ones are not worth the time that new pages take."""
@@ -52,30 +53,26 @@ class Leftovers:
     """
 
     def __init__(self) -> None:
-        self._pages = 0
+        self._bytes = 0
 
     @contextmanager
     def released(self) -> Iterator[None]:
         """After a run, give them back to the system, unless the process has hardly grown since the last time."""
-        self._pages = min(self._pages, _resident_pages())  # the program may have freed memory of its own
+        self._bytes = min(self._bytes, _resident_bytes())  # the program may have freed memory of its own
         try:
             yield
         finally:
-            if _resident_pages() >= GROWTH * self._pages:
+            if _resident_bytes() >= GROWTH * self._bytes:
                 gc.collect()
                 _of_glibc("malloc_trim")(0)
-                self._pages = _resident_pages()
+                self._bytes = _resident_bytes()
 
 
 leftovers = Leftovers()
 
 
-def _resident_pages() -> int:
-    """0 on a system that does not tell."""
-    try:
-        return int(Path("/proc/self/statm").read_bytes().split()[1])
-    except OSError:
-        return 0
+def _resident_bytes() -> int:
+    return psutil.Process().memory_info().rss
 
 
 def _of_glibc(name: str) -> Callable[..., object]:
