@@ -1,8 +1,12 @@
-"""Posts JSON to a user's HTTP endpoint, with a time-out and retries."""
+"""Posts JSON to a user's HTTP endpoint, with a time-out and retries.
+
+An answer is streamed, to limit its size and time. `urllib3.Retry` would not ask again if such an answer breaks off.
+"""
 
 import time
 
 import urllib3
+from tenacity import RetryCallState, Retrying, retry_if_exception_type, stop_after_attempt, wait_exponential
 
 from quorate.schemas.errors import ConfigError
 
@@ -36,15 +40,15 @@ class Endpoint:
 
     def post(self, body: bytes, limit: int) -> bytes:
         """The answer, of at most `limit` bytes. Raises ConfigError."""
-        for attempt in range(self.retries + 1):
-            try:
-                return self._attempt(body, limit)
-            except _Transient as e:
-                reason = str(e)
-                if attempt < self.retries:
-                    time.sleep(min(LONGEST_PAUSE_S, max(e.pause_s, FIRST_PAUSE_S * 2**attempt)))
-        hint = "check the server, or raise timeout_s or retries"
-        raise ConfigError(f"the black box {reason} in attempt {self.retries + 1} of {self.retries + 1}", hint=hint)
+        attempts = self.retries + 1
+        retrying = Retrying(
+            retry=retry_if_exception_type(_Transient), wait=_pause_s, stop=stop_after_attempt(attempts), reraise=True
+        )
+        try:
+            return retrying(self._attempt, body, limit)
+        except _Transient as e:
+            hint = "check the server, or raise timeout_s or retries"
+            raise ConfigError(f"the black box {e} in attempt {attempts} of {attempts}", hint=hint) from None
 
     def _attempt(self, body: bytes, limit: int) -> bytes:
         until, headers = time.monotonic() + self.timeout_s, {"Content-Type": "application/json"}
@@ -63,6 +67,13 @@ class Endpoint:
             raise _Transient(f"did not answer within {self.timeout_s:g} s") from None
         except urllib3.exceptions.HTTPError:
             raise _Transient("broke off the connection") from None
+
+
+def _pause_s(state: RetryCallState) -> float:
+    """Twice as long as the pause before, or as long as the server asks."""
+    failure = state.outcome and state.outcome.exception()
+    asked_s = failure.pause_s if isinstance(failure, _Transient) else 0.0
+    return min(LONGEST_PAUSE_S, wait_exponential(FIRST_PAUSE_S, min=asked_s)(state))
 
 
 def _check_status(answer: urllib3.BaseHTTPResponse) -> None:

@@ -3,9 +3,10 @@
 One that does not answer at all is not waited for, because its address may be wrong.
 """
 
-import time
 from collections.abc import Callable
 from typing import TypeVar
+
+from tenacity import RetryCallState, Retrying, retry_if_exception, stop_after_delay, wait_fixed
 
 STARTING_S = 30.0
 """How long to wait for a server that is starting."""
@@ -26,14 +27,16 @@ def wait_until_ready(ask: Callable[[], T], is_starting: Callable[[Exception], bo
 
     name: of the server, for `notify`.
     """
-    until, notified = time.monotonic() + STARTING_S, False
-    while True:
-        try:
-            return ask()
-        except Exception as e:
-            if not is_starting(e) or time.monotonic() >= until:
-                raise
-        if not notified:
+
+    def announce(state: RetryCallState) -> None:
+        if state.attempt_number == 1:
             notify(f"{name} is not ready yet; waiting for it, at most {STARTING_S:g} s")
-            notified = True
-        time.sleep(EVERY_S)
+
+    retrying = Retrying(
+        retry=retry_if_exception(lambda error: isinstance(error, Exception) and is_starting(error)),
+        wait=wait_fixed(EVERY_S),
+        stop=stop_after_delay(STARTING_S),
+        before_sleep=announce,
+        reraise=True,
+    )
+    return retrying(ask)

@@ -46,7 +46,10 @@ class RunningLoop:
 
 @dataclass
 class Restarts:
-    """How a submission has fared since its last new version. not_before: by the monotonic clock."""
+    """How a submission has fared since its last new version. not_before: by the monotonic clock.
+
+    One thread looks after all runs, so it notes when a restart is due. A library for retries would sleep until then.
+    """
 
     version: int = 0
     crashes: int = 0

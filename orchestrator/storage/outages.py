@@ -8,6 +8,7 @@ from math import inf
 from typing import TypeVar
 
 import structlog
+from tenacity import RetryCallState, Retrying, retry_if_exception_type, stop_after_delay, wait_exponential
 
 from quorate.infra.object_store.blobs import BlobStore
 from quorate.infra.terminal.formatting import echo
@@ -53,18 +54,20 @@ def with_retries(call: Callable[[], T], limit_s: float) -> T:
 
     Only for a run that exists: for a new one, a server that is down looks the same as a wrong address.
     """
-    began, wait_s, announced = time.monotonic(), FIRST_S, False
-    while True:
-        try:
-            return call()
-        except TRANSIENT as e:
-            if time.monotonic() - began >= limit_s:
-                raise
-            if not announced:
-                echo(f"warning: {e}; waiting for it, at most {limit_s:g} s", err=True)
-                announced = True
-            time.sleep(wait_s)
-            wait_s = min(2 * wait_s, LONGEST_S)
+
+    def announce(state: RetryCallState) -> None:
+        if state.outcome and state.attempt_number == 1:
+            echo(f"warning: {state.outcome.exception()}; waiting for it, at most {limit_s:g} s", err=True)
+
+    retrying = Retrying(
+        retry=retry_if_exception_type(TRANSIENT),
+        wait=wait_exponential(FIRST_S, max=LONGEST_S),
+        stop=stop_after_delay(limit_s),
+        before_sleep=announce,
+        sleep=time.sleep,
+        reraise=True,
+    )
+    return retrying(call)
 
 
 class OutageLog:
@@ -107,6 +110,8 @@ class OutageLog:
 class Backoff:
     """Waits between the retries of one run, and measures how long its stores have been away.
 
+    One attempt is the run itself, so the limit and the waits begin anew with each outage. Tenacity counts from the
+    first attempt, and would give up at once if a run is older than the limit.
     Measures with the monotonic clock, so that a change of the wall clock does no harm.
     outlasts_key_holder: the limit does not apply while that is away.
     """

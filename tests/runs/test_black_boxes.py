@@ -7,6 +7,7 @@ import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import numpy as np
@@ -58,6 +59,8 @@ class Handler(BaseHTTPRequestHandler):
             return
         self.send_response(status)
         self.send_header("Content-Length", str(len(body) + (answer == CUT)))
+        if status == 429:
+            self.send_header("Retry-After", body.decode())
         self.send_header("Location", f"{self.server.url}/elsewhere")
         with contextlib.suppress(ConnectionError):
             self.end_headers()
@@ -94,6 +97,14 @@ def test_an_endpoint_gets_batches_and_failed_requests_again(service: Service) ->
     remote = box(service.url, query_batch=2)
     assert torch.equal(remote(IMAGES), box(FUNCTION)(IMAGES))
     assert (service.sizes, remote.queries) == ([2, 2, 2, 2, 1], 5)
+
+
+def test_pauses_double_and_follow_the_server_up_to_a_limit(service: Service, monkeypatch: pytest.MonkeyPatch) -> None:
+    pauses: list[float] = []
+    monkeypatch.setattr("tenacity.nap.time", SimpleNamespace(sleep=pauses.append))
+    service.script += [(503, b""), (503, b""), (429, b"7"), (429, b"3600"), (429, b"soon")]
+    box(service.url, retries=5)(IMAGES)
+    assert pauses == [0.25, 0.5, 7, 30, 4]
 
 
 def test_a_silent_endpoint_is_given_up(service: Service) -> None:

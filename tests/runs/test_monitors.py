@@ -190,7 +190,7 @@ def test_a_round_that_goes_on_without_a_slow_site_is_held_up_only_by_its_grace(
 
 def test_outages_and_restarts_are_told_once_and_are_no_fault_of_a_site(sites, monkeypatch: pytest.MonkeyPatch) -> None:
     now = [0.0]
-    monkeypatch.setattr(outages, "time", type("Clock", (), {"monotonic": lambda: now[0]}))
+    monkeypatch.setattr(outages, "time", type("Clock", (), {"monotonic": lambda: now[0], "sleep": None}))
     monkeypatch.setattr(outages.Backoff, "wait", lambda *_: now.append(now.pop() + 7))
     federation, made = sites(), fedclip(WAITING)
     errors = {4: [BlobUnavailable("away")], 6: [StoreUnavailable("away"), StoreUnavailable("away")]}

@@ -211,7 +211,7 @@ def slow(client: BlobClient, monkeypatch: pytest.MonkeyPatch) -> BlobClient:
     monkeypatch.setattr(bandwidth.BandwidthMeter, "update", move)
     monkeypatch.setattr(bandwidth, "MIN_MEASURED_S", 0.0)
     for module in (bandwidth, blob_client):
-        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: now))
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: now, sleep=time.sleep))
     return client
 
 

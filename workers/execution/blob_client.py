@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 import structlog
+from tenacity import RetryCallState, Retrying, retry_if_exception_type, wait_exponential
 
 from quorate.infra import activity
 from quorate.infra.object_store import blobs
@@ -133,17 +134,24 @@ class BlobClient:
             raise ConfigError("a site accepts only grants for an S3 store, not for files")
 
     def _retry(self, call: Callable[[], T]) -> T:
-        wait_s = FIRST_WAIT_S
-        while True:
-            activity.check()
-            try:
-                self.is_transferring = not self.files  # a hung disk does not fail by itself
-                return call()
-            except BlobUnavailable as e:
-                if time.monotonic() + wait_s > self.retry_until:
-                    raise
-                log.warning("the object store does not answer, retrying", error=str(e))
-            finally:
-                self.is_transferring = False
-            time.sleep(wait_s)
-            wait_s = min(2 * wait_s, MAX_WAIT_S)
+        retrying = Retrying(
+            retry=retry_if_exception_type(BlobUnavailable),
+            wait=wait_exponential(FIRST_WAIT_S, max=MAX_WAIT_S),
+            stop=lambda state: time.monotonic() + state.upcoming_sleep > self.retry_until,
+            before_sleep=_log_retry,
+            sleep=time.sleep,
+            reraise=True,
+        )
+        return retrying(self._transfer, call)
+
+    def _transfer(self, call: Callable[[], T]) -> T:
+        activity.check()
+        self.is_transferring = not self.files  # a hung disk does not fail by itself
+        try:
+            return call()
+        finally:
+            self.is_transferring = False
+
+
+def _log_retry(state: RetryCallState) -> None:
+    log.warning("the object store does not answer, retrying", error=str(state.outcome and state.outcome.exception()))
