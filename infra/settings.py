@@ -25,7 +25,7 @@ from pydantic_settings import BaseSettings, SettingsConfigDict
 from pydantic_settings import SettingsError as _SourceError
 
 from quorate.infra.disk.file_status import is_file
-from quorate.infra.formats.text_encoding import marked_encoding
+from quorate.infra.formats.text_encoding import decode
 from quorate.infra.network.redis_urls import REDIS as REDIS  # noqa: PLC0414  programs import it from here
 from quorate.infra.network.redis_urls import redis_url as redis_url  # noqa: PLC0414
 from quorate.infra.network.redis_urls import with_password
@@ -147,7 +147,7 @@ def _from_file(name: str) -> str | None:
     try:
         with Path(path).open("rb") as f:
             data = f.read(65_536)  # not all of it: /dev/zero has no end
-        return data.decode(marked_encoding(data) or "utf-8").strip()
+        return decode(data).text.strip()
     except (OSError, UnicodeDecodeError) as e:
         reason = getattr(e, "strerror", None) or "not text"
         raise SettingsError(f"{PREFIX}{name.upper()}_FILE: cannot read {path}: {reason}") from None

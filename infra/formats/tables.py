@@ -1,6 +1,7 @@
 """Reads tables as users save them: CSV with commas, semicolons or tabs in any encoding, a workbook, or JSON.
 
-Python's `csv` limits a cell to 131,072 characters.
+The separator is the one that gives the wanted columns. `csv.Sniffer` cannot choose it: it cuts `a.png;0,5` at the
+comma, and finds none below a title. Python's `csv` limits a cell to 131,072 characters.
 """
 
 import csv
@@ -16,7 +17,7 @@ from pathlib import Path
 from quorate.infra.disk.files import read_whole
 from quorate.infra.formats import json_tables
 from quorate.infra.formats.headers import Header, Span
-from quorate.infra.formats.text_encoding import marked_encoding
+from quorate.infra.formats.text_encoding import decode, text_before
 from quorate.infra.formats.workbooks import BEGINNINGS, Formatting, read_workbook
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import digest
@@ -59,13 +60,14 @@ class WrongEncoding(DataError):
 class Table:
     """The text of a table, parsed each time when its rows are read.
 
-    top: the number of the first row that fits best. ended: whether the last row has a line end; if not, the file may be
-    incomplete. formatting: None unless it is a sheet of a workbook. header: joins titles that take several rows.
+    data: in UTF-8. is_recoded: whether the file has a byte-order mark or another encoding. top: the number of the first
+    row that fits best. ended: whether the last row has a line end; if not, the file may be incomplete. formatting: None
+    unless it is a sheet of a workbook. header: joins titles that take several rows.
     """
 
     file: Path
     data: bytes
-    encoding: str = "utf-8"
+    is_recoded: bool = False
     separator: str = ","
     top: int = 1
     ended: bool = True
@@ -91,8 +93,6 @@ class Table:
             reason = "a quotation mark opens a cell here, and none closes it" if unclosed else f"this is not CSV: {e}"
             hint = "a quotation mark within a cell is written twice"
             raise DataError(f"{self.file}: row {number + 1}: {reason}", hint=hint) from None
-        except UnicodeDecodeError:
-            raise _not_text(self) from None
 
     def short_titles(self, header: Sequence[str]) -> Sequence[str]:
         """The titles without the groups above them. These name the columns too."""
@@ -107,7 +107,7 @@ class Table:
         return len({line.count(b"\t") for line in self.data.splitlines() if line}) == 1
 
     def _lines(self) -> Iterator[str]:
-        for number, line in enumerate(io.TextIOWrapper(io.BytesIO(self.data), self.encoding, newline=""), start=1):
+        for number, line in enumerate(io.TextIOWrapper(io.BytesIO(self.data), "utf-8", newline=""), start=1):
             if len(line) > LONGEST:
                 raise DataError(f"{self.file}: row {number}: longer than {LONGEST} characters")
             yield line
@@ -138,12 +138,8 @@ def open_table(
         return _sheet(file, _sheets(file, digest(data)), fit, enough)
     if file.suffix.lower() in json_tables.SUFFIXES:
         return Table(file, json_tables.as_csv(file, data))
-    text = Table(
-        file, data, marked_encoding(data) or encoding or "utf-8", ended=data.rstrip(b"\0")[-1:] in (b"", b"\n", b"\r")
-    )
-    if b"\0" in data and b"\0" not in "a".encode(text.encoding):
-        raise _not_text(text)
-    separators = ["|"] if _FLICKR30K.match(data) else separators
+    text = _decoded(file, data, encoding or "utf-8")
+    separators = ["|"] if _FLICKR30K.match(text.data) else separators
     return max((_best_header(replace(text, separator=s), fit) for s in separators), key=lambda pair: pair[0])[1]
 
 
@@ -206,19 +202,27 @@ def _best_header(table: Table, fit: Fit) -> tuple[int, Table]:
     return best, replace(table, top=top or 1)
 
 
-def _not_text(table: Table) -> DataError:
-    """An error that shows which bytes are not in the table's encoding, and where they are."""
+def _decoded(file: Path, data: bytes, encoding: str) -> Table:
+    """The table in a text file. Raises DataError if it is not text of that encoding."""
     try:
-        table.data.decode(table.encoding)
-        hint = "if it is UTF-16, set `encoding: utf-16-le` or add " + Flag("encoding", "utf-16-le")
-        return DataError(f"{table.file}: row {_row_at(table, table.data.index(0))}: a zero byte is not text", hint=hint)
+        text, used = decode(data, encoding)
     except UnicodeDecodeError as e:
-        start = e.start
-    before = re.split(rb'[,;\t\r\n"]', table.data[max(0, start - 40) : start])[-1]
-    after = re.split(rb'[,;\t\r\n"]', table.data[start : start + 40])[0]
-    name = table.encoding.upper().removesuffix("-SIG")
+        raise _wrong_encoding(file, e, decode(data, encoding, "replace").encoding) from None
+    if "\0" in text:
+        row = _last_row(text[: text.index("\0")])
+        hint = "save it as UTF-8; or, for UTF-16, set `encoding: utf-16-le` or add " + Flag("encoding", "utf-16-le")
+        raise DataError(f"{file}: row {row}: a zero byte is not text", hint=hint)
+    utf8 = text.encode(errors="backslashreplace")
+    return Table(file, utf8, is_recoded=used != "utf-8" or utf8 != data, ended=text[-1:] in ("", "\n", "\r"))
+
+
+def _wrong_encoding(file: Path, error: UnicodeDecodeError, encoding: str) -> WrongEncoding:
+    """An error that shows which bytes are not in the encoding, and where they are."""
+    data, start = error.object, error.start
+    before = re.split(rb'[,;\t\r\n"]', data[max(0, start - 40) : start])[-1]
+    after = re.split(rb'[,;\t\r\n"]', data[start : start + 40])[0]
     return WrongEncoding(
-        f"{table.file}: row {_row_at(table, start)}: not {name} text: {before + after!r}",
+        f"{file}: row {_last_row(text_before(error))}: not {encoding.upper()} text: {before + after!r}",
         hint=advise(
             "save it as UTF-8; or, for Windows in Western Europe, set `encoding: cp1252` or {}",
             Flag("encoding", "cp1252"),
@@ -226,6 +230,5 @@ def _not_text(table: Table) -> DataError:
     )
 
 
-def _row_at(table: Table, position: int) -> int:
-    before = table.data[:position].decode(table.encoding, "replace")
-    return 1 + (before.count("\n") or before.count("\r"))
+def _last_row(text: str) -> int:
+    return 1 + (text.count("\n") or text.count("\r"))

@@ -1,20 +1,28 @@
-"""The encoding of a text: by its byte-order mark, or by name."""
+"""Turns the bytes of a user's file into text."""
 
 import codecs
 import io
+from typing import NamedTuple
 
-MARKS = {
-    codecs.BOM_UTF8: "utf-8-sig",
-    codecs.BOM_UTF32_LE: "utf-32",  # before UTF-16, because this mark begins with that of UTF-16
-    codecs.BOM_UTF32_BE: "utf-32",
-    codecs.BOM_UTF16_LE: "utf-16",
-    codecs.BOM_UTF16_BE: "utf-16",
-}
+import webencodings
 
 
-def marked_encoding(data: bytes) -> str | None:
-    """The encoding according to the byte-order mark, if there is one."""
-    return next((name for mark, name in MARKS.items() if data.startswith(mark)), None)
+class Decoded(NamedTuple):
+    """A text without its byte-order mark, and Python's name for the encoding that it had."""
+
+    text: str
+    encoding: str
+
+
+def decode(data: bytes, encoding: str = "utf-8", errors: str = "strict") -> Decoded:
+    """Decode as a browser does: a byte-order mark overrules `encoding`. Raises UnicodeDecodeError."""
+    text, used = webencodings.decode(data, webencodings.Encoding(encoding, codecs.lookup(encoding)), errors)
+    return Decoded(text, used.codec_info.name)
+
+
+def text_before(error: UnicodeDecodeError) -> str:
+    """The text up to the bytes that could not be decoded."""
+    return error.object[: error.start].decode(error.encoding, "replace")
 
 
 def text_encoding(name: str) -> str:

@@ -1,16 +1,21 @@
-"""Changes one entry of a YAML file that people write. All other keys, the comments and the encoding stay."""
+"""Changes one entry of a YAML file that people write. All other keys, the comments and the encoding stay.
+
+It replaces the entry's text at the places that PyYAML reports. ruamel.yaml 0.19 writes the whole document anew instead:
+it drops the comment above the key that follows a replaced section, and comments in lists such as `[a,  # why`, and it
+turns JSON into YAML.
+"""
 
 import json
 import re
 import textwrap
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Self
 
 import yaml
 
-from quorate.infra.formats.yaml_files import layout, parse, read_with_encoding
+from quorate.infra.formats.yaml_files import decode_file, layout, parse, read_bytes
 from quorate.schemas.errors import ConfigError
 
 _COMMENT = re.compile(r"#[^\r\n]*")
@@ -21,20 +26,23 @@ Entry = tuple[yaml.Node, yaml.Node]
 
 @dataclass(frozen=True)
 class YamlText:
-    """The text of a file, with its own line ends. name: for messages."""
+    """The text of a file, with its own line ends. name: for messages. mark: its byte-order mark, if any."""
 
     name: str
     text: str
     encoding: str = "utf-8"
+    mark: bytes = b""
 
     @classmethod
     def read(cls, path: Path) -> Self:
         """Raises ConfigError."""
-        return cls(str(path), *read_with_encoding(path))
+        data = read_bytes(path)
+        text, encoding = decode_file(path, data)
+        return cls(str(path), text, encoding, mark=data.removesuffix(text.encode(encoding)))
 
     def encoded(self) -> bytes:
         """Return the bytes of the file."""
-        return self.text.encode(self.encoding)
+        return self.mark + self.text.encode(self.encoding)
 
     def main_keys(self) -> list[str]:
         """Return the keys at the top. Raises ConfigError."""
@@ -50,7 +58,7 @@ class YamlText:
         text = _edited(self.text, _node_at(root, below), key, entry.rstrip("\n"))
         if not _differs_only_at((*below, key), root, text, value):
             raise ConfigError(f"cannot change `{key}` in {self.name} and keep the rest")
-        return type(self)(self.name, text, self.encoding)
+        return replace(self, text=text)
 
 
 def _edited(text: str, parent: yaml.Node | None, key: str, entry: str) -> str:

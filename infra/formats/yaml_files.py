@@ -15,7 +15,7 @@ from typing import Any, BinaryIO, cast
 import yaml
 
 from quorate.infra.disk.files import without_waiting
-from quorate.infra.formats.text_encoding import marked_encoding
+from quorate.infra.formats.text_encoding import Decoded, decode, text_before
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.input_parsing import Location, Spelling
 
@@ -47,7 +47,7 @@ class Document:
             self.name, self.values = "experiment", dict(source)
             return
         self.name = str(source)
-        values, self._file = parse(read_with_encoding(source)[0], self.name)
+        values, self._file = parse(decode_file(source, read_bytes(source)).text, self.name)
         if not isinstance(values, dict):
             raise ConfigError(f"{source} has no settings", hint="a mapping such as `name: demo` is needed")
         self.values = values
@@ -168,8 +168,8 @@ def _loading(kind: "type[_Loader]", text: str, where: str) -> "Iterator[_Loader]
         raise ConfigError(f"{where} is not YAML: {_describe(e)}", hint=hint) from None
 
 
-def read_with_encoding(path: Path) -> tuple[str, str]:
-    """The text of a YAML file with its own line ends, and its encoding. Raises ConfigError."""
+def read_bytes(path: Path) -> bytes:
+    """The content of a YAML file. Raises ConfigError."""
     try:
         with _open(path) as f:
             data = f.read(LARGEST + 1)  # not all of it: the size may be wrong, and /dev/zero has none
@@ -179,13 +179,17 @@ def read_with_encoding(path: Path) -> tuple[str, str]:
         raise ConfigError(f"cannot read {str(path)!r}: {e}") from None
     if len(data) > LARGEST:
         raise ConfigError(f"{path}: larger than {LARGEST} bytes", hint="it should be a page of text")
-    encoding = marked_encoding(data) or "utf-8"
+    return data
+
+
+def decode_file(path: Path, data: bytes) -> Decoded:
+    """The text of a YAML file with its own line ends. Raises ConfigError."""
     try:
-        return data.decode(encoding), encoding
+        return decode(data)
     except UnicodeDecodeError as e:
-        line = data.count(b"\n", 0, e.start) + 1
-        name = encoding.upper().removesuffix("-SIG")
-        raise ConfigError(f"{path} is not YAML: not {name} text (line {line})", hint="save it as UTF-8") from None
+        line = text_before(e).count("\n") + 1
+        reason = f"not {e.encoding.upper()} text (line {line})"
+        raise ConfigError(f"{path} is not YAML: {reason}", hint="save it as UTF-8") from None
 
 
 def _open(path: Path) -> BinaryIO:

@@ -25,6 +25,9 @@ class ScalarWriter:
     committed: returns the events of the run that are committed so far. They replace what the folder holds, because a
     process that crashed may have written events that were never committed. It is called at the first event, when this
     process owns the run.
+
+    It uses TensorBoard's `RecordWriter`. `SummaryWriter` adds the queue of `EventFileWriter`, which hung after 8 of 100
+    interrupts while it was writing, so Ctrl-C might never end the run.
     """
 
     def __init__(self, folder: Path, committed: Callable[[], Iterable[Event]] = tuple) -> None:
@@ -35,7 +38,6 @@ class ScalarWriter:
         with os_errors(ConfigError, f"cannot write to {folder}", hint="name a folder that you can write to"):
             folder.mkdir(parents=True, exist_ok=True)
             file = folder / f"events.out.tfevents.{time.time():.6f}.{os.getpid()}"  # TensorBoard sorts files by name
-            # Not EventFileWriter: after Ctrl-C in its queue, a lock stays behind and the run never ends.
             self.writer = RecordWriter(file.open("wb"))
             self._put(time.time(), 0, file_version="brain.Event:2")
 

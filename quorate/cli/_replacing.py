@@ -11,6 +11,7 @@ from quorate.discovery.show.new_experiment import CLASSES_COMMENT
 from quorate.infra.disk.file_status import is_file
 from quorate.infra.disk.files import os_errors
 from quorate.infra.disk.user_files import is_read_only, keep_copy, rewrite
+from quorate.infra.formats.text_encoding import decode
 from quorate.infra.formats.yaml_edits import YamlText
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.terminal.formatting import path_text, print_note, print_warning
@@ -97,6 +98,6 @@ def _differences(old: Mapping[str, object], new: Mapping[str, object], above: st
 
 def _likely_keys(file: Path) -> set[str]:
     """The keys of a site or an experiment that occur in a file, which need not be YAML."""
-    text = file.read_bytes().replace(b"\0", b"").decode(errors="replace")  # UTF-16 has zeros between the letters
+    text = decode(file.read_bytes(), errors="replace").text
     known = {*SiteData.model_fields, *Experiment.model_fields}
     return {key for key in known if re.search(rf"(?m)^[^#\n]*\b{key}[\"']?\s*:", text)}

@@ -1,4 +1,8 @@
-"""Joins keys into sets (union-find)."""
+"""Joins keys into sets (union-find).
+
+Splits depend on the root being the smallest key. That of scipy's `DisjointSet` depends on the order of the joins, and
+its import would add 0.24 s to commands such as `quorate init`, which need no scipy.
+"""
 
 from collections.abc import Iterable
 

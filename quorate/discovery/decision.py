@@ -7,7 +7,6 @@ full, so that one more command can settle the classes, the groups and the split.
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from itertools import chain
 from pathlib import Path
 
 from quorate.data._opened_once import remembering_files
@@ -30,8 +29,6 @@ from quorate.infra.formats.tables import WrongEncoding
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import DataError
-
-WINDOWS = "cp1252"
 
 
 @dataclass(frozen=True)
@@ -63,7 +60,8 @@ def decide(source: Path, choices: Choices, cache: Path, *, is_site: bool = False
     except WrongEncoding as error:
         if choices.encoding:
             raise
-        return _in_old_encoding(error, source, choices, cache, is_site=is_site)
+        answer = Option(encoding="cp1252"), "if it is from Windows in Western Europe; otherwise save it as UTF-8"
+        raise Question(error.message, [answer]) from None
 
 
 def _decide(files: Files, cache: Path, *, is_site: bool) -> Decision:
@@ -224,24 +222,6 @@ def _highest_folder(name: str, paths: Sequence[str]) -> str:
     folders = (path.lower().split("/")[:-1] for path in paths)
     levels = {own.index(name.lower()) for own in folders if name.lower() in own}
     return f"./{'*/' * min(levels)}{literal(name)}" if len(levels) > 1 else literal(name)
-
-
-def _in_old_encoding(error: DataError, source: Path, choices: Choices, cache: Path, *, is_site: bool) -> Decision:
-    """Read a table that is not UTF-8, if its encoding changes no name. Raises that error with the option otherwise."""
-    encoding = Option(encoding=WINDOWS)
-    try:
-        decision = _decide(Files(source, encoding.added_to(choices)), cache, is_site=is_site)
-    except Question as q:
-        raise Question(q.message, [(encoding.then(option), gives) for option, gives in q.answers]) from None
-    except DataError:
-        raise DataError(error.message, hint="save it as UTF-8, or name its encoding with " + Flag("encoding")) from None
-    images = decision.trial.images
-    names = {*images.classes, *images.clients, *images.domains, *map(str, images.skipped), *chain(*images.texts)}
-    if not all(map(str.isascii, names)):
-        classes = f": classes {listed(images.classes, 4)}" if images.classes else ""
-        raise Question(error.message, [(encoding, f"if it is from Windows in Western Europe{classes}")]) from None
-    text = f"the table is not UTF-8; no name depends on that, so it is read as {WINDOWS}"
-    return _with_note(decision, note("encoding", text))
 
 
 def _with_note(decision: Decision, finding: Finding) -> Decision:

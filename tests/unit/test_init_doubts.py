@@ -237,11 +237,21 @@ def test_decimal_commas_are_not_taken_for_the_numbers_of_images() -> None:
     assert found("data").images.classes == PETS
 
 
-def test_an_old_encoding_is_no_question_if_no_name_depends_on_it() -> None:
-    photos("data/{c}{i}.png")
-    table("data/labels.csv", "id,label,note", "{c}{i},{c},38°")
+def test_an_old_encoding_is_not_guessed() -> None:
+    photos("data/s{p}{i}.png", p=[1, 2])
+    table("data/labels.csv", "id,label,note", "s1{i},cat,38°", "s2{i},dog,38°")
     Path("data/labels.csv").write_bytes(Path("data/labels.csv").read_text().encode("cp1252"))
-    assert found("data").images.classes == PETS
+    with pytest.raises(DataError, match=r"row 2: not UTF-8 text.*--encoding cp1252 .*save it as UTF-8"):
+        found("data")
+    assert found("data", "--encoding", "cp1252").images.classes == PETS
+
+
+def test_a_side_table_in_an_old_encoding_still_gives_the_patients() -> None:
+    photos("data/{c}/{c}{p}{i}.png")
+    table("data/visits.csv", "file,patient,note", "{c}{p}{i}.png,{c}-{p},38°")
+    in_utf8 = found("data").images.groups
+    Path("data/visits.csv").write_bytes(Path("data/visits.csv").read_text().encode("cp1252"))
+    assert len(set(in_utf8)) > 1 and found("data").images.groups == in_utf8
 
 
 @pytest.mark.parametrize("layout", ["{class}/{subclass}/*", "{class}/{class}/*"])

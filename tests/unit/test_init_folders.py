@@ -187,10 +187,13 @@ def test_a_class_may_be_called_mask(draw) -> None:
     assert found("data").images.classes == ("face", "mask")
 
 
-def test_split_lists_are_kept() -> None:
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_split_lists_are_kept(encoding: str) -> None:
     photos("data/real/{c}/{i}.jpg")
     table("data/real_train.txt", "", "real/{c}/{i}.jpg 0", i=range(4))
     table("data/real_test.txt", "", "e:\\old\\real\\{c}\\4.jpg 0")
+    for file in Path("data").glob("*.txt"):
+        file.write_bytes(file.read_text().encode(encoding))
     result = found("data")
     assert {path.name for path in result.files("test")} == {"4.jpg"} and len(result.files("test")) == 2
     assert "given split" in result.kinds

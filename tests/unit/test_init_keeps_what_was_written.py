@@ -115,6 +115,13 @@ def test_a_file_from_windows_keeps_its_encoding_and_a_second_call_changes_nothin
     assert ".old" not in init("--site").output and SITE.read_bytes() == first
 
 
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+def test_a_byte_order_mark_stays(encoding):
+    SITE.write_bytes("\ufeffprivate: größe\n".encode(encoding))
+    edited = YamlText.read(SITE).with_entry("data: {}")
+    assert edited.encoded() == "\ufeffprivate: größe\ndata: {}\n".encode(encoding)
+
+
 @pytest.mark.parametrize("text", ["", "# c-only", "---\n", "{}"])
 def test_a_file_without_keys_gets_data(text):
     init_site(text)

@@ -115,7 +115,8 @@ def test_what_only_looks_like_a_workbook_is_refused(tmp_path: Path) -> None:
     [
         ("path,label\na.png,Käse\n".encode("cp1252"), r"row 2: not UTF-8 text: b'K\\xe4se' \(.*encoding: cp1252"),
         ("path,label\na.png,cat\n".encode("utf-16-le"), "row 1: a zero byte is not text .*encoding: utf-16-le"),
-        (codecs.BOM_UTF16_LE + "path,label\na,".encode("utf-16-le") + b"\x00\xd8\x0a\x00", "row 2: not UTF-16 text"),
+        (codecs.BOM_UTF16_LE + "path,label\na,".encode("utf-16-le") + b"\x00\xd8\x0a\x00", "row 2: not UTF-16-LE"),
+        ("path,label\na.png,Käse\n".encode("utf-32"), "row 1: a zero byte is not text .save it as UTF-8"),
         (b"path,label\n" + b"x" * (LONGEST + 1), "row 2: longer than"),
     ],
 )
@@ -130,6 +131,17 @@ def test_an_encoding_is_taken_as_said_unless_the_file_says_its_own(tmp_path: Pat
     assert _cells(_open(tmp_path, text.encode("cp1252"), "cp1252")) == rows
     assert _cells(_open(tmp_path, text.encode("utf-16-le"), "utf-16-le")) == rows
     assert _cells(_open(tmp_path, text.encode("utf-8-sig"), "cp1252")) == rows
+
+
+def test_a_wrong_byte_of_a_named_encoding_is_shown_with_that_name(tmp_path: Path) -> None:
+    with pytest.raises(DataError, match=r"row 2: not CP1252 text: b'K\\x81se'"):
+        _open(tmp_path, b"path,label\na.png,K\x81se\n", "cp1252")
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_the_bars_of_flickr30k_are_found_in_each_encoding(tmp_path: Path, encoding: str) -> None:
+    text = "image_name| comment_number| comment\n1.jpg| 0| A cat, asleep\n"
+    assert _cells(_open(tmp_path, text.encode(encoding)))[1] == ["1.jpg", "0", "A cat, asleep"]
 
 
 @pytest.mark.parametrize("name", ["latin-9000", "base64", "rot13", "", "a\0b"])

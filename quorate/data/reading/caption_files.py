@@ -15,7 +15,7 @@ from quorate.data.reading.part_names import part_named
 from quorate.infra.disk.files import os_errors, read_whole
 from quorate.infra.formats import json_tables
 from quorate.infra.formats.tables import LARGEST, LONGEST, Table
-from quorate.infra.formats.text_encoding import marked_encoding
+from quorate.infra.formats.text_encoding import decode, text_before
 from quorate.schemas.errors import DataError
 from quorate.schemas.validation_errors import shorten
 
@@ -96,11 +96,10 @@ def lines_beside(image: Path, suffix: str) -> list[str]:
         return []
     with os_errors(DataError, f"cannot read {file}"):
         data = read_whole(Path(file), LONGEST)
-    encoding = marked_encoding(data) or "utf-8"
     try:
-        text = data.decode(encoding)
+        text = decode(data).text
     except UnicodeDecodeError as e:
-        text = data[: e.start].decode(encoding, "replace") + "\0"  # refused below, with its line
+        text = text_before(e) + "\0"  # refused below, with its line
     captions = []
     for number, line in enumerate(text.splitlines(), start=1):
         if "\0" in line:
@@ -119,7 +118,7 @@ def caption_table(file: Path) -> Table | None:
         return None
     with os_errors(DataError, f"cannot read {file}"):
         data = read_whole(file, 2 * LARGEST)
-    is_meant = bool(_CAPTION_KEY.search(data.decode(marked_encoding(data) or "utf-8", "replace")))
+    is_meant = bool(_CAPTION_KEY.search(decode(data, errors="replace").text))
     if b'"bbox"' in data and not is_meant:  # COCO's instances are large
         return None
     try:

@@ -19,6 +19,7 @@ from quorate.discovery.propose.table_rows import parts_in
 from quorate.discovery.propose.tables import without_side_files
 from quorate.discovery.reading import Reading
 from quorate.infra.disk.files import open_regular
+from quorate.infra.formats.text_encoding import decode
 from quorate.infra.terminal.formatting import listed
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import DataError
@@ -78,7 +79,7 @@ def _names_a_part(name: str) -> bool:
 def _begins_with_image(path: str, index: ImageIndex) -> bool:
     try:
         with open_regular(index.root / path) as file:
-            first = file.readline(4096).decode("utf-8-sig", errors="replace").strip()
+            first = decode(file.read(4096), errors="replace").text.partition("\n")[0].strip()
     except OSError:
         return False
     without_label = first.rpartition(" ")[0]

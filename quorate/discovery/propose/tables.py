@@ -152,7 +152,11 @@ class TableSearch:
         return found
 
     def side_table(self, file: Path) -> Family | None:
-        """A table without labels, if it names images. If it is not UTF-8, any encoding keeps its ids apart."""
+        """A table without labels, if it names images.
+
+        One that is not UTF-8 is read byte by byte, which keeps its ids apart. Leaving it out would lose its patients,
+        and refusing it would let any stray table beside the images stop the command.
+        """
         columns = None
         with suppress(DataError):
             try:

@@ -284,10 +284,10 @@ def _verbatim(table: Table) -> list[Row]:
     """All rows, also empty ones, with the blanks at the end of their cells."""
     for _ in table.rows():  # names what is broken
         pass
-    lines = io.StringIO(table.data.decode(table.encoding), newline="")
+    lines = io.StringIO(table.data.decode(), newline="")
     return list(map(tuple, csv.reader(lines, delimiter=table.separator, skipinitialspace=True)))
 
 
 def _style(table: Table) -> tuple[str, bool]:
     """The line end, and whether there is a byte-order mark. That also overrules the `encoding` of an experiment."""
-    return "\r\n" if b"\r" in table.data else "\n", table.encoding != "utf-8"
+    return "\r\n" if b"\r" in table.data else "\n", table.is_recoded
