@@ -402,7 +402,7 @@ services:
         FLOWER_BASIC_AUTH="ops:$$password" exec quorate flower --logging="${QUORATE_LOG:-error}"
     environment:
       <<: [*broker, *store, *messages]
-      FLOWER_PROTECT_METRICS: ${FLOWER_PROTECT_METRICS:-auto}
+      FLOWER_PROTECT_METRICS: ${FLOWER_PROTECT_METRICS:-true}
       FLOWER_URL_PREFIX: ${FLOWER_URL_PREFIX:-}
       CHOSEN_PASSWORD: *flower-password # only so that Compose restarts it
       FLOWER_ADDRESS: 0.0.0.0

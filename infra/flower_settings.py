@@ -4,23 +4,14 @@ import os
 import re
 import ssl
 from collections.abc import Mapping
-from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 from flower.options import options
 from flower.utils import abs_path, strtobool
 
-from quorate.infra.disk.file_status import exists
 from quorate.schemas.errors import SettingsError
 
-AUTO = "auto"
-OPEN_METRICS = (
-    "Celery Flower's /metrics names the sites, and asks for no password. To close it, give Flower's password to "
-    "your scraper, and set FLOWER_PROTECT_METRICS=true. Set it to false to keep it open."
-)
-
-options.define("protect_metrics", default="", help="whether /metrics asks for the password: true, false or auto")
+options.define("protect_metrics", default="", help="false: /metrics asks for no password")
 
 
 def variables() -> dict[str, Any]:
@@ -58,7 +49,7 @@ def check(given: Mapping[str, Any]) -> None:
         raise SettingsError(f"FLOWER_PORT or --port cannot be {given['port']}", hint="give a port up to 65535")
     if given.get("certfile") or given.get("keyfile"):
         _check_certificate(given.get("certfile"), given.get("keyfile"), given.get("ca_certs"))
-    _chosen(given.get("protect_metrics", ""))
+    protects_metrics(given.get("protect_metrics", ""))
 
 
 def _check_certificate(certificate: str | None, key: str | None, authorities: str | None) -> None:
@@ -76,26 +67,9 @@ def _check_certificate(certificate: str | None, key: str | None, authorities: st
         raise SettingsError(f"Celery Flower cannot use {files}: {e.strerror}", hint=hint) from None
 
 
-def is_new_setup(database: Path) -> bool:
-    """Whether the folder of Flower's database was empty when this was first asked. A file there keeps the answer.
-
-    Scrapers of a folder that an earlier release has made send no password.
-    """
-    marker = database.with_name(f"{database.name}.protected")
-    if any(database.parent.glob("*")):
-        return exists(marker)
-    with suppress(OSError):  # then the folder stays empty
-        marker.touch()
-    return True
-
-
-def protects_metrics(choice: str, database: Path) -> bool | None:
-    """Whether `/metrics` asks for the password. None if it is open although nobody has chosen that."""
-    return (is_new_setup(database) or None) if choice.lower() == AUTO else _chosen(choice)
-
-
-def _chosen(choice: str) -> bool | None:
+def protects_metrics(choice: str) -> bool:
+    """Whether `/metrics` asks for the password. It does unless the user has chosen false. Raises SettingsError."""
     try:
-        return None if choice.lower() in ("", AUTO) else bool(strtobool(choice))
+        return choice.lower() in ("", "auto") or bool(strtobool(choice))
     except ValueError:
-        raise SettingsError(f"FLOWER_PROTECT_METRICS cannot be {choice!r}", hint="set true, false or auto") from None
+        raise SettingsError(f"FLOWER_PROTECT_METRICS cannot be {choice!r}", hint="set true or false") from None

@@ -25,23 +25,14 @@ OPTIONS = (
 )  # fmt: skip
 
 
-def prepare(folder: Path) -> tuple[int, str]:
-    """Check the user's FLOWER_* variables before anything is written into the folder. Raises SettingsError.
-
-    Returns the port to try, and a warning if there is one.
-    """
+def checked_port() -> int:
+    """Check the user's FLOWER_* variables, and return the port to try. Raises SettingsError."""
     given = flower_settings.variables()
     flower_settings.check(given)
     if given.get("unix_socket"):
         hint = "unset FLOWER_UNIX_SOCKET, or start a second one with " + Command("flower").quoted
         raise SettingsError(Command("up").quoted + " serves Celery Flower only on a port", hint=hint)
-    flower_settings.is_new_setup(folder / DATABASE)  # only now can that be seen
-    is_protected = flower_settings.protects_metrics(_metrics_choice(), folder / DATABASE)
-    return given.get("port", PORT), flower_settings.OPEN_METRICS if is_protected is None else ""
-
-
-def _metrics_choice() -> str:
-    return os.environ.get("FLOWER_PROTECT_METRICS") or flower_settings.AUTO
+    return int(given.get("port", PORT))
 
 
 class Flower:
@@ -95,6 +86,5 @@ class Flower:
         own = {
             "FLOWER_BASIC_AUTH": f"{USER}:{self.password}",  # not on the command line, which everyone can read
             "FLOWER_PORT": str(port),
-            "FLOWER_PROTECT_METRICS": _metrics_choice(),
         }
         return start("flower", command, self.folder, env={**self.env, **own}, fds=self.fds)

@@ -1,7 +1,7 @@
 """Celery Flower with further pages behind its password, and with the right state for tasks that no worker ends.
 
 Flower only knows what workers tell it, so the task of a dead worker would stay STARTED for ever. It also takes ids for
-unique. Ours repeat if a deleted run starts again or a resumed one resends a task, and workers of all releases parse
+unique. Ours repeat if a deleted run starts again or a resumed one resends a task, and workers parse
 them. So the earlier use of an id becomes a row of its own, `<id>~1`.
 
 A plain `celery -A quorate.infra.celery_app flower` has none of this. It hides failures of an id that has once
@@ -38,7 +38,6 @@ from tornado.template import Loader, Template
 
 from quorate.infra import flower_settings
 from quorate.infra.queues.bus import ORCHESTRATOR
-from quorate.infra.terminal.formatting import print_warning
 from quorate.schemas.errors import ConfigError, QuorateError
 
 DEFAULTS = {
@@ -206,9 +205,8 @@ class _Flower(Flower):  # type: ignore[misc]
     def __init__(self, pages: Pages, has_ended: Callable[[str], bool], **settings: Any) -> None:
         if not (options.basic_auth or options.auth):
             raise ConfigError("Celery Flower needs a password", hint="set FLOWER_BASIC_AUTH=ops:PASSWORD")
-        routes = _routes(pages, options.url_prefix)  # before Flower creates its database, or no set-up would be new
         super().__init__(template_loader=_MenuLoader(settings["template_path"]), **settings)
-        self.add_handlers(".*", routes)
+        self.add_handlers(".*", _routes(pages, options.url_prefix))
         tasks = TaskStates(self.events.state, has_ended)
         self.events.on_event = partial(self.io_loop.add_callback, tasks.take)
         PeriodicCallback(tasks.sweep, 1000 * SWEEP_S).start()
@@ -216,9 +214,7 @@ class _Flower(Flower):  # type: ignore[misc]
 
 def _routes(pages: Pages, prefix: str) -> list[URLSpec]:
     """They come before Flower's own. Scrapers and health checks do not pass the proxy, so they need no prefix."""
-    is_protected = flower_settings.protects_metrics(options.protect_metrics, Path(options.db))
-    if is_protected is None:
-        print_warning(flower_settings.OPEN_METRICS)
+    is_protected = flower_settings.protects_metrics(options.protect_metrics)
     metrics = web.url("/metrics", _ProtectedMetrics if is_protected else monitor.Metrics)
     routes = [metrics, web.url(f"/{HOME}/", web.RedirectHandler, {"url": f"../{HOME}"})]
     routes += [web.url(f"/{path}", _Page, {"make": make}) for path, make in pages.items()]

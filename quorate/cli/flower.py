@@ -20,8 +20,8 @@ def flower(options: tuple[str, ...]) -> None:
     """Serve Celery Flower and the live page of the runs in this folder. `quorate up` does so itself.
 
     It needs a password: set FLOWER_BASIC_AUTH=ops:PASSWORD. OPTIONS are Flower's own, such as --port=5556. Unless they
-    say otherwise, it is read-only and listens on 127.0.0.1. With FLOWER_PROTECT_METRICS=true, /metrics asks for the
-    password too; it names the sites. FLOWER_URL_PREFIX=ops serves all pages below /ops, for a reverse proxy.
+    say otherwise, it is read-only and listens on 127.0.0.1. /metrics names the sites, so it asks for the password too,
+    unless FLOWER_PROTECT_METRICS is false. FLOWER_URL_PREFIX=ops serves all pages below /ops, for a reverse proxy.
     `quorate up` reads these two variables as well.
 
     The live page updates every two seconds, or less often for large runs, and uses at most a fifth of a core. It shows

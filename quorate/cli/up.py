@@ -137,7 +137,7 @@ def up(
     refuse_windows("the stack")
     out, options = Console(), _remembered(given)
     FOLDER.mkdir(mode=0o700, parents=True, exist_ok=True)
-    flower_port, flower_warning = local_flower.prepare(FOLDER)
+    flower_port = local_flower.checked_port()
     with _exclusive(FOLDER, out) as lock, _stop_signal() as stopped, ExitStack() as cleanup:
         has_keys = sites or signed or options or is_public(FOLDER)
         if workers == 0 and not has_keys:
@@ -155,8 +155,6 @@ def up(
             flower, s3, env = _start_all(stack, federation, workers, flower_port, stopped)
         if not stopped.is_set():
             _welcome(out, stack, env, flower)
-            if flower_warning:
-                print_warning(flower_warning)
             print_warnings(FOLDER, federation.warning if federation else "")
             print_lines(out, "\n".join(_next_steps(federation, sites)))
         disk = DiskWatch(FOLDER, s3, [lock], partial(print_lines, out, wrap=out.is_terminal), stopped)

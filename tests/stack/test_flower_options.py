@@ -43,16 +43,17 @@ def status(url: str, headers: dict[str, str] | None = None) -> int:
     return urllib3.request("GET", url, headers=headers, timeout=HANGS_S).status
 
 
-def test_a_script_of_an_earlier_release_serves_metrics_openly_with_one_warning(redis_server, tmp_path) -> None:
-    with serving(redis_server, tmp_path, FLOWER_URL_PREFIX="/") as url:
-        assert (status(f"{url}/metrics"), status(f"{url}/metrics", LOGIN), status(f"{url}/", LOGIN)) == (200, 200, 200)
-    assert (tmp_path / "flower.log").read_text().count("FLOWER_PROTECT_METRICS=true") == 1
+@pytest.mark.parametrize(("variables", "without_password"), [({}, 401), ({"FLOWER_PROTECT_METRICS": "false"}, 200)])
+def test_metrics_need_the_password_unless_they_are_opened(redis_server, tmp_path, variables, without_password) -> None:
+    with serving(redis_server, tmp_path, FLOWER_URL_PREFIX="/", **variables) as url:
+        assert status(f"{url}/metrics") == without_password
+        assert (status(f"{url}/metrics", LOGIN), status(f"{url}/", LOGIN), status(f"{url}/healthcheck")) == (200,) * 3
 
 
 def test_pages_links_and_metrics_work_under_a_prefix(redis_server: Redis, tmp_path: Path, browser: Browser) -> None:
     (database := tmp_path / "new" / "flower").parent.mkdir()
     options = ("--url-prefix=/ops/flower/", f"--db={database}")
-    with serving(redis_server, tmp_path, *options, FLOWER_PROTECT_METRICS="auto") as url:
+    with serving(redis_server, tmp_path, *options) as url:
         for path in ("/metrics", "/ops/flower/metrics"):
             assert (status(url + path), status(url + path, LOGIN)) == (401, 200)
         login = {"username": "ops", "password": "pw"}
@@ -75,7 +76,6 @@ def test_pages_links_and_metrics_work_under_a_prefix(redis_server: Redis, tmp_pa
             expect(page.locator("td", has_text=cause.strip())).to_be_in_viewport(ratio=0.99)
             page.click("#tasks-table a[href*='/task/']")
             expect(page).to_have_url(re.compile(f"^{url}/ops/flower/task/"))
-    assert "FLOWER_PROTECT_METRICS" not in (tmp_path / "flower.log").read_text()
 
 
 def test_up_finds_its_flower_with_tls_and_another_log(redis_server: Redis, tmp_path: Path) -> None:

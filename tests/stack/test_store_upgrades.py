@@ -87,7 +87,7 @@ def test_a_coordinator_keeps_minio_with_a_warning_until_its_store_is_moved(of_mi
         assert_whole_under_the_new_key_only(env["QUORATE_BLOBS"], env["QUORATE_S3_ACCESS_KEY"])
     with up(tmp_path, "--workers", "0", "--move-store"):
         assert "copied 3 objects to SeaweedFS" in said(tmp_path)
-        assert said(tmp_path).count("warning") == said(tmp_path).count("warning: Celery Flower's /metrics") == 1
+        assert "warning" not in said(tmp_path)
         assert read_environment(of_minio / "env") == env
         assert_whole_under_the_new_key_only(env["QUORATE_BLOBS"], env["QUORATE_S3_ACCESS_KEY"])
         pids = dict(reversed(line.split()) for line in (of_minio / "pids").read_text().splitlines())

@@ -67,7 +67,6 @@ def test_a_part_that_dies_is_named_the_rest_stops_and_the_next_start_has_the_sam
     kept = site_access(folder)
     assert kept.s3_secret in env and f":{kept.key_holder_port}" in env and "=earlier" in env
     assert kept.flower_password in said(tmp_path)
-    assert said(tmp_path).count("FLOWER_PROTECT_METRICS=true") == 1
     assert [pid for pid in pids if Path(f"/proc/{pid}").exists()] == []
 
 

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.flower_settings import OPEN_METRICS, protects_metrics
-from quorate.infra.local.local_flower import PORT, prepare
+from quorate.infra.flower_settings import protects_metrics
+from quorate.infra.local.local_flower import PORT, checked_port
 from quorate.schemas.errors import SettingsError
 from tests.support.site_federation import command
 
@@ -35,26 +35,11 @@ def test_up_refuses_a_variable_before_it_starts_anything(variables, tmp_path: Pa
 
 
 @pytest.mark.parametrize(("value", "port"), [("5556", 5556), ("", PORT), ("tcp://127.0.0.1:80", PORT)])
-def test_up_takes_a_port_but_not_the_address_that_kubernetes_sets(value, port, tmp_path: Path, monkeypatch) -> None:
+def test_up_takes_a_port_but_not_the_address_that_kubernetes_sets(value, port, monkeypatch) -> None:
     monkeypatch.setenv("FLOWER_PORT", value)
-    assert prepare(tmp_path) == (port, "")
+    assert checked_port() == port
 
 
-@pytest.mark.parametrize(
-    ("choice", "in_new", "in_old"),
-    [("auto", True, None), ("", None, None), ("true", True, True), ("False", False, False)],
-)
-def test_metrics_are_protected_by_choice_or_in_a_folder_that_was_new(choice, in_new, in_old, tmp_path: Path) -> None:
-    for name in ("new", "old"):
-        (tmp_path / name).mkdir()
-    assert protects_metrics(choice, tmp_path / "new/flower") is in_new
-    for name, is_protected in (("new", in_new), ("old", in_old)):
-        (tmp_path / name / "flower.db").touch()
-        assert protects_metrics(choice, tmp_path / name / "flower") is is_protected
-
-
-def test_up_warns_in_an_old_folder_until_the_user_chooses(tmp_path: Path, monkeypatch) -> None:
-    (tmp_path / "lock").touch()
-    assert prepare(tmp_path)[1] == OPEN_METRICS
-    monkeypatch.setenv("FLOWER_PROTECT_METRICS", "false")
-    assert prepare(tmp_path)[1] == ""
+@pytest.mark.parametrize(("choice", "is_protected"), [("", True), ("auto", True), ("true", True), ("False", False)])
+def test_metrics_are_protected_unless_the_user_opens_them(choice, is_protected) -> None:
+    assert protects_metrics(choice) is is_protected

@@ -138,7 +138,6 @@ spec:
 
 {{- define "quorate.flowerEnv" -}}
 FLOWER_ADDRESS: 0.0.0.0
-FLOWER_PROTECT_METRICS: "true"
 FLOWER_PERSISTENT: "true"
 FLOWER_DB: /flower/flower
 FLOWER_STATE_SAVE_INTERVAL: "10000" {{/* ms */}}
