@@ -112,7 +112,6 @@ services:
       - -c
       - |
         set -e
-        [ -d /copies ] || { echo "The image is older than compose.yaml. Run: docker compose up --build"; exit 2; }
         keep() { # keep FILE GIVEN_VALUE RANDOM_BYTES
           if [ -z "$$2" ] && [ -s "/secrets/$$1" ]; then return; fi
           value=$${2:-$$(python -c "import secrets; print(secrets.token_hex($$3))")}

@@ -6,7 +6,3 @@ servers on this machine. `disk/`, `network/`, `formats/` and `terminal/` serve a
 
 It may import `schemas`, but not torch. Only this package imports celery, redis and minio.
 """
-
-from quorate.old_paths import keep_released_names
-
-keep_released_names(__name__)

@@ -27,14 +27,12 @@ from pydantic import ValidationError
 from quorate.infra import logs
 from quorate.infra.local.forked_process import FORKS
 from quorate.infra.network.redis_urls import Sentinels, sentinels_of
-from quorate.infra.queues.bus import KEYS as KEYS  # noqa: PLC0414  programs import it from here
-from quorate.infra.queues.bus import POOL, TaskFailed, split_id
+from quorate.infra.queues.bus import KEYS, POOL, TaskFailed, split_id
 from quorate.infra.queues.celery_consumer import Consumer
 from quorate.infra.queues.celery_pool import BEFORE_TASKS, Pool, exit_after_task, exit_child
 from quorate.infra.queues.celery_request import Request
 from quorate.infra.queues.celery_shutdown import install_handlers
 from quorate.infra.queues.celery_transport import ConfinedTransport, Transport
-from quorate.infra.queues.celery_watcher import REPORT_EVERY_S as REPORT_EVERY_S  # noqa: PLC0414
 from quorate.infra.queues.celery_watcher import TaskWatcher
 from quorate.infra.settings import read
 from quorate.schemas.messages import TaskFailure, overdue, read_message

@@ -4,8 +4,6 @@ import time
 from collections.abc import Callable
 from typing import Protocol
 
-from quorate.old_paths import keep_released_names
-
 
 class Clock(Protocol):
     """The time of a run, in seconds."""
@@ -76,6 +74,3 @@ def poll(is_done: Callable[[], bool], within_s: float, every_s: float = 0.05) ->
             return False
         time.sleep(every_s)
     return True
-
-
-keep_released_names(__name__)

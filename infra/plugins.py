@@ -15,8 +15,6 @@ from typing import Any
 from pydantic import ValidationError
 from pydantic_core import PydanticSerializationError
 
-from quorate.old_folders import former_names
-from quorate.old_paths import old_folders, renamed
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import PluginError, QuorateError
@@ -82,15 +80,14 @@ def plugin_class(package: str, name: str, *, allowed: Collection[str] | None = N
     """The class of a plugin. Raises PluginError for an unknown name, or if the module does not hold exactly one."""
     if ":" in name:
         return _dotted(name, allowed)
-    home = next((home for home, folder in _folders(package) if f"{name}.py" in _plugin_files(folder)), None)
-    if home is None:
+    if name not in _files(package):
         hint = suggestion(name, names(package))
         raise PluginError(f"no {package.rpartition('.')[2]} plugin {shorten(name)!r}", hint=hint)
-    module = importlib.import_module(f"{home}.{name}")
+    module = importlib.import_module(f"{package}.{name}")
     classes = [v for v in vars(module).values() if isinstance(v, type) and v.__module__ == module.__name__]
     plugins = [c for c in classes if "Params" in vars(c)]
     if len(plugins) != 1:
-        raise PluginError(f"{home}.{name} has {len(plugins)} classes with Params instead of one")
+        raise PluginError(f"{package}.{name} has {len(plugins)} classes with Params instead of one")
     return plugins[0]
 
 
@@ -147,7 +144,7 @@ class About:
 
 def about(package: str) -> Iterator[About]:
     """The documentation of each plugin of a family, read without importing it."""
-    for name, (_, path) in _files(package).items():
+    for name, path in _files(package).items():
         tree = ast.parse(Path(path).read_text(encoding="utf-8"))
         for node in tree.body:
             if isinstance(node, ast.ClassDef) and "Params" in [getattr(inner, "name", "") for inner in node.body]:
@@ -166,13 +163,15 @@ def _literals(node: ast.ClassDef) -> Iterator[tuple[str, Any]]:
                 continue
 
 
-def _files(family: str) -> dict[str, tuple[str, str]]:
-    """The package and the file of each plugin."""
-    found: dict[str, tuple[str, str]] = {}
-    for package, folder in _folders(family):
-        for file in sorted(_plugin_files(folder)):
-            found.setdefault(file.removesuffix(".py"), (package, os.path.join(folder, file)))
-    return found
+def _files(family: str) -> dict[str, str]:
+    """The file of each plugin."""
+    spec = importlib.util.find_spec(family)
+    folders = spec.submodule_search_locations or () if spec else ()
+    return {
+        file.removesuffix(".py"): os.path.join(folder, file)
+        for folder in folders
+        for file in sorted(_plugin_files(folder))
+    }
 
 
 def _plugin_files(folder: str) -> list[str]:
@@ -181,14 +180,6 @@ def _plugin_files(folder: str) -> list[str]:
         return [file for file in os.listdir(folder) if file.endswith(".py") and file[0] not in "_."]
     except OSError:
         return []
-
-
-def _folders(family: str) -> Iterator[tuple[str, str]]:
-    """The folder of a family, and then its former ones, where users may have plugins. Each comes with its package."""
-    family = renamed(family)
-    if spec := importlib.util.find_spec(family):
-        yield from ((family, folder) for folder in spec.submodule_search_locations or ())
-    yield from ((old, folder) for old in former_names(family) for folder in old_folders(old))
 
 
 def _dotted(name: str, allowed: Collection[str] | None) -> type[Any]:

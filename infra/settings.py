@@ -26,9 +26,7 @@ from pydantic_settings import SettingsError as _SourceError
 
 from quorate.infra.disk.file_status import is_file
 from quorate.infra.formats.text_encoding import decode
-from quorate.infra.network.redis_urls import REDIS as REDIS  # noqa: PLC0414  programs import it from here
-from quorate.infra.network.redis_urls import redis_url as redis_url  # noqa: PLC0414
-from quorate.infra.network.redis_urls import with_password
+from quorate.infra.network.redis_urls import REDIS, redis_url, with_password
 from quorate.infra.network.tls import ca_certificate
 from quorate.schemas.errors import ConfigError, SettingsError
 

@@ -13,7 +13,5 @@ It may import `workers` only where tests/unit/test_architecture.py lists it, and
 """
 
 from quorate.infra import telemetry
-from quorate.old_paths import keep_released_names
 
 telemetry.turn_off()
-keep_released_names(__name__)

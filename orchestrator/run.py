@@ -55,13 +55,13 @@ from quorate.schemas.errors import (
     SettingsError,
     StoreError,
 )
-from quorate.schemas.events import KEY_HOLDER
 from quorate.schemas.experiment import Experiment, Setting, StoredExperiment
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import OWN
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.run_records import Commit, Event, Final
 from quorate.schemas.validation_errors import main_error
+from quorate.schemas.waiting import KEY_HOLDER
 
 SWEEP_S = 30.0
 """How long a run that has ended waits for a store that does not answer, to delete unneeded objects."""

@@ -7,7 +7,3 @@ does I/O: it reads a method's source.
 
 It may import no other package of Quorate.
 """
-
-from quorate.old_paths import keep_released_names
-
-keep_released_names(__name__)

@@ -18,7 +18,6 @@ from pydantic import (
     WrapValidator,
 )
 
-from quorate.schemas.names import alike as alike  # noqa: PLC0414  plugins import it from here
 from quorate.schemas.names import normalise_name
 
 Wire = Literal[1]

@@ -10,8 +10,7 @@ from typing import Any, Literal, Self, TypeVar
 from pydantic import ValidationError
 
 from quorate.schemas import releases
-from quorate.schemas.base import Facts as Facts  # noqa: PLC0414
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Facts, Frozen
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.exposure import Exposure
 from quorate.schemas.messages import ALL
@@ -22,12 +21,7 @@ from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.class_changes import ClassChanges
 from quorate.schemas.scores.untested import SiteTest
-from quorate.schemas.waiting import KEY_HOLDER as KEY_HOLDER  # noqa: PLC0414
-from quorate.schemas.waiting import LASTING_S as LASTING_S  # noqa: PLC0414
-from quorate.schemas.waiting import TRUE_S as TRUE_S  # noqa: PLC0414
-from quorate.schemas.waiting import Trouble as Trouble  # noqa: PLC0414
-from quorate.schemas.waiting import WaitingEvent as WaitingEvent  # noqa: PLC0414
-from quorate.schemas.waiting import way_out as way_out  # noqa: PLC0414
+from quorate.schemas.waiting import WaitingEvent
 
 MOST_NAMED = 8
 

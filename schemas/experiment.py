@@ -40,9 +40,7 @@ from quorate.schemas.names import alike, difference
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import Enrolment, Privacy, SecureAggregation
-from quorate.schemas.rounds import COUNTS, FLOOR, Seconds
-from quorate.schemas.rounds import MAX_CLIENTS_PER_TASK as MAX_CLIENTS_PER_TASK  # noqa: PLC0414  also offered here
-from quorate.schemas.rounds import Rounds as Rounds  # noqa: PLC0414
+from quorate.schemas.rounds import COUNTS, FLOOR, Rounds, Seconds
 from quorate.schemas.splits import EarlierRun, SplitRecord
 
 START_S, WEEK_S = 600.0, 604_800.0

@@ -10,7 +10,6 @@ from typing import Annotated, Literal
 
 from pydantic import BaseModel, Field, SecretStr, StringConstraints, ValidationError, field_serializer
 
-from quorate.old_paths import keep_released_names
 from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire, canonical, digest
 from quorate.schemas.exposure import Digests, Notice
 from quorate.schemas.image_changes import ChangesByVersion
@@ -394,6 +393,3 @@ class Rejected(Frozen):
 
 OWN = "private:"
 """The prefix of keys of private state that stays at its site."""
-
-
-keep_released_names(__name__)

@@ -13,8 +13,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-PACKAGES = ("quorate.learning.methods", "quorate.workers.methods")
-"""Where a method with a plain name is. Users may still have their own in the second."""
+PACKAGE = "quorate.learning.methods"
+"""Where a method with a plain name is."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -24,7 +24,7 @@ class MethodProfile:
     Write `profile = MethodProfile(...)` in the class, with literal values that hold for any parameters. A subclass
     does not inherit the profile, because it may train differently. These fields suit a method of your own:
 
-    settings: best values by the dotted keys of an experiment, for those that it leaves out. It needs `defaults`.
+    settings: best values by the dotted keys of an experiment, for those that it leaves out.
     standardised_params: the best parameters for standardised features, if the experiment sets none of them.
     is_one_shot: one update of each owner is enough.
     model_params: the parameters that give its tensors their meaning. `start_from` takes them over.
@@ -91,7 +91,7 @@ def profile_of(method: str) -> MethodProfile:
     if not module:
         return _of_plain_name(name)
     file = _file(module)
-    is_bundled = os.path.dirname(file) in _folders(PACKAGES[0])  # stored runs that name its class have no profile
+    is_bundled = os.path.dirname(file) in _folders(PACKAGE)  # stored runs that name its class have no profile
     if is_bundled:
         return MethodProfile()
     loaded = _loaded(module).get(name)
@@ -114,8 +114,7 @@ def _loaded(module: str) -> dict[str, Any]:
 
 @functools.lru_cache
 def _of_plain_name(name: str) -> MethodProfile:
-    files = (_file(f"{package}.{name}") for package in PACKAGES)
-    return _read(next(filter(None, files), ""))
+    return _read(_file(f"{PACKAGE}.{name}"))
 
 
 def _file(module: str) -> str:

@@ -10,7 +10,5 @@ It may import `learning` and the layers below that (docs/reference/architecture.
 """
 
 from quorate.infra import telemetry
-from quorate.old_paths import keep_released_names
 
 telemetry.turn_off()
-keep_released_names(__name__)

@@ -32,9 +32,10 @@ from quorate.data.encoding.half_features import dense
 from quorate.infra import logs
 from quorate.learning.linear import frozen_probe
 from quorate.learning.method import INNER, Client, Update, added
-from quorate.learning.methods._narrow_gate import standardised, unit_parts
+from quorate.learning.methods._narrow_gate import standardised
 from quorate.learning.pipeline import encode_update
 from quorate.learning.standardised import EMBEDDING_SHARE, Standardiser
+from quorate.learning.unit_length import unit_parts
 from quorate.orchestrator.engine.effects.running_sum import RunningSum
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 

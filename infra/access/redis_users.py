@@ -13,10 +13,10 @@ from redis.exceptions import NoPermissionError
 
 from quorate.infra.access.keyring import Member
 from quorate.infra.access.permissions import inbox, rules, user_name
-from quorate.infra.network.redis_urls import sentinels_of, server_of
+from quorate.infra.network.redis_urls import REDIS, sentinels_of, server_of
 from quorate.infra.network.server_readiness import Notify
 from quorate.infra.queues.bus import KEYS, queue
-from quorate.infra.settings import REDIS, Settings
+from quorate.infra.settings import Settings
 from quorate.infra.state_store.redis_sentinel import primary_of
 from quorate.infra.state_store.redis_state import client, connect, key, store_errors
 from quorate.infra.state_store.state import claim_name

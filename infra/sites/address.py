@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from pydantic import ValidationError
 
 from quorate.infra.disk.files import read_whole, write_whole
-from quorate.infra.network.redis_urls import database as database  # noqa: PLC0414  programs import it from here
+from quorate.infra.network.redis_urls import database
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
 

@@ -11,8 +11,9 @@ from quorate.infra.access.signatures import WorkerKey
 from quorate.infra.disk.file_status import is_file
 from quorate.infra.disk.files import write_whole
 from quorate.infra.formats.yaml_files import read_mapping
+from quorate.infra.network.redis_urls import redis_url
 from quorate.infra.network.tls import ca_certificate
-from quorate.infra.settings import Endpoint, redis_url
+from quorate.infra.settings import Endpoint
 from quorate.schemas.advice import Command, advise
 from quorate.schemas.base import Frozen, Name
 from quorate.schemas.errors import ConfigError

@@ -14,10 +14,10 @@ from pydantic import ValidationError
 from quorate.orchestrator.audit.sum_rules import MaskedSums
 from quorate.schemas.causes import Stop, classify
 from quorate.schemas.events import ClosedEvent, DeferredEvent
-from quorate.schemas.experiment import Experiment, Rounds
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
 from quorate.schemas.privacy import Privacy, PrivacySpent
-from quorate.schemas.rounds import contraction
+from quorate.schemas.rounds import Rounds, contraction
 from quorate.schemas.run_records import Event, LedgerEntry
 
 Key = tuple[str, str]

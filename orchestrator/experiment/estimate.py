@@ -24,10 +24,6 @@ from quorate.learning.footprint import (
     rounded,
     weights_bytes,
 )
-from quorate.learning.footprint import CHUNKS as CHUNKS  # noqa: PLC0414
-from quorate.learning.footprint import FEATURE_COPIES as FEATURE_COPIES  # noqa: PLC0414
-from quorate.learning.footprint import PER_IMAGE as PER_IMAGE  # noqa: PLC0414
-from quorate.learning.footprint import works_on_features as works_on_features  # noqa: PLC0414
 from quorate.learning.inference._familiar import BLANK, MOST_DIRECTIONS
 from quorate.learning.linear.admm import PRODUCTS
 from quorate.learning.linear.model_tensors import ModelTensors

@@ -10,7 +10,6 @@ from quorate.learning.linear.visitors import can_mix
 from quorate.learning.method import Traits
 from quorate.learning.orchestrator_plugins import Aggregator
 from quorate.learning.privacy.adaptive_head import FEWEST_ROUNDS
-from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment import presets, starting_model
 from quorate.orchestrator.experiment.adjustments import first_reason
 from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Conflict, Draft, Note, Respelling, with_rounds
@@ -240,6 +239,3 @@ def share_tasks(draft: Draft) -> Iterator[Change]:
     if is_open and draft.method.trains_together:
         count = min(max(1, e.rounds.in_flight // GPU_TASKS), MAX_CLIENTS_PER_TASK)
         yield Change(with_rounds(e, clients_per_task=count), "a GPU trains several owners at once")
-
-
-keep_released_names(__name__)

@@ -12,9 +12,10 @@ from quorate.orchestrator.experiment.parameters import (
     parameters,
     parameters_as_text,
 )
-from quorate.schemas.experiment import Data, Evaluate, Experiment, Model, Rounds, Simulate, SiteData
+from quorate.schemas.experiment import Data, Evaluate, Experiment, Model, Simulate, SiteData
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import AdaptiveClip, Enrolment, Privacy, SecureAggregation
+from quorate.schemas.rounds import Rounds
 
 SECTIONS: dict[str, type[BaseModel]] = {
     "experiment": Experiment, "data": Data, "model": Model, "rounds": Rounds, "evaluate": Evaluate,

@@ -5,7 +5,6 @@ from pathlib import Path
 
 from quorate.infra import plugins
 from quorate.infra.formats.yaml_files import DEEPEST, Document
-from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.compatibility import conflicts
 from quorate.orchestrator.experiment.draft import Draft, leaves
@@ -79,6 +78,3 @@ def _override(document: Document, override: str) -> None:
     if path.count(".") >= DEEPEST:
         raise ConfigError(Flag("set") + f" {shorten(path)}: more than {DEEPEST} levels deep")
     document.set(path, text)
-
-
-keep_released_names(__name__)

@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 
 from quorate.infra import plugins
-from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.adjustments import first_reason
 from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Conflict, Draft, Note, Respelling
@@ -81,6 +80,3 @@ def keep_width(draft: Draft) -> Iterator[Respelling]:
 def without_preset(experiment: Experiment) -> Experiment:
     """Return the experiment with the preset `default`."""
     return with_values(experiment, {"method": without_params(experiment.method, "preset", *NARROW_PARAMS)})
-
-
-keep_released_names(__name__)

@@ -8,8 +8,7 @@ from quorate import __version__
 from quorate.infra.terminal.formatting import one_line
 from quorate.schemas import releases
 from quorate.schemas.advice import Command
-from quorate.schemas.events import KEY_HOLDER, Trouble
-from quorate.schemas.waiting import COORDINATOR as COORDINATOR  # noqa: PLC0414
+from quorate.schemas.waiting import COORDINATOR, KEY_HOLDER, Trouble
 
 HERE = "this site"
 """Who has to act, as a site's own commands say it."""

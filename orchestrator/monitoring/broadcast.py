@@ -4,7 +4,8 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from functools import cache
 
-from quorate.schemas.events import TYPES, Facts, JoinedEvent, facts_of
+from quorate.schemas.base import Facts
+from quorate.schemas.events import TYPES, JoinedEvent, facts_of
 from quorate.schemas.run_records import Event
 
 FIRST_EVENTS = ("started", "described", "deferred", "joined")

@@ -22,7 +22,7 @@ from quorate.orchestrator.monitoring.time_left import TimeLeft, versions_after
 from quorate.schemas import events, exposure
 from quorate.schemas._site_classes import overview
 from quorate.schemas.advice import Command
-from quorate.schemas.base import set_to
+from quorate.schemas.base import Facts, set_to
 from quorate.schemas.causes import Cause, classify
 from quorate.schemas.decisions import ON_HOLD
 from quorate.schemas.early_model import EarlyModel
@@ -36,7 +36,7 @@ from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.from_events.version_scores import newest_scores, scores_of
 from quorate.schemas.messages import ALL, Split
 from quorate.schemas.run_records import Event
-from quorate.schemas.waiting import held_model, way_out_of_objection
+from quorate.schemas.waiting import KEY_HOLDER, WaitingEvent, held_model, way_out, way_out_of_objection
 
 SHOWN_REPEATS = 3
 """How many different reasons for rejected or lost updates get a line each. The others are only counted."""
@@ -177,7 +177,7 @@ class ProgressDisplay(LiveDisplay):
         self.last_event = self.printed_at = time.monotonic()
         self.rate, self.encoding = EncodingRate(), ""
         self.encoding_line = EncodingCount(has_captions=experiment.objective == "captions")
-        self.waiting, self.waiting_since = events.WaitingEvent(), float("-inf")
+        self.waiting, self.waiting_since = WaitingEvent(), float("-inf")
         self.told, self.told_at, self.is_on_hold = "", self.last_event, False
         self.lock = threading.RLock()  # the panel and the reminder run in threads of their own
         self.panel, self.time_left = Group(), TimeLeft()
@@ -202,7 +202,7 @@ class ProgressDisplay(LiveDisplay):
         with self.lock:
             self.versions = versions_after(event, self.experiment.rounds.versions) or self.versions
             match facts := self.totals.add(event):
-                case events.WaitingEvent():
+                case WaitingEvent():
                     self._waiting(facts)
                 case _:
                     self.at, self.encoding, self.last_event = event.at, "", time.monotonic()
@@ -238,7 +238,7 @@ class ProgressDisplay(LiveDisplay):
 
     # --- events
 
-    def _show(self, event: Event, facts: events.Facts) -> None:
+    def _show(self, event: Event, facts: Facts) -> None:
         match facts:
             case events.AcceptedEvent():
                 self.arrived += 1
@@ -250,7 +250,7 @@ class ProgressDisplay(LiveDisplay):
             case events.LoadedEvent():
                 self._loaded()
             case events.AwayEvent() if not self.away:
-                self.away = facts.store if facts.store == events.KEY_HOLDER else "a store"
+                self.away = facts.store if facts.store == KEY_HOLDER else "a store"
                 self._print(f"{self._label(event.version)} waiting for {self.away}: {facts.reason[:200]}", always=True)
             case events.ClosedEvent():
                 self._closed(event, facts)
@@ -266,7 +266,7 @@ class ProgressDisplay(LiveDisplay):
             case _:
                 self._announce(event, facts)
 
-    def _announce(self, event: Event, facts: events.Facts) -> None:
+    def _announce(self, event: Event, facts: Facts) -> None:
         """Print what has changed for the run."""
         version = self._label(event.version)
         match facts:
@@ -291,7 +291,7 @@ class ProgressDisplay(LiveDisplay):
             case _:
                 self._announce_site(event, facts)
 
-    def _announce_site(self, event: Event, facts: events.Facts) -> None:
+    def _announce_site(self, event: Event, facts: Facts) -> None:
         """Print what has changed for a site."""
         version = self._label(event.version)
         match facts:
@@ -325,9 +325,9 @@ class ProgressDisplay(LiveDisplay):
             return
         if why := why_all_wait(self.experiment.model_dump(), self.totals.evaluations):
             self._print_once("paused", why, why)
-        self._tell(events.way_out(self.run, event.version, self.totals.evaluations.early_start.first_version))
+        self._tell(way_out(self.run, event.version, self.totals.evaluations.early_start.first_version))
 
-    def _waiting(self, facts: events.WaitingEvent) -> None:
+    def _waiting(self, facts: WaitingEvent) -> None:
         for site, trouble in facts.troubles.items():  # the journal records a failure at the start only after the wait
             line = f"{site} does not take part: {trouble.reason}"
             if trouble.kind == "refusal" and line not in self.shown_reasons["site"]:  # also with --verbose
@@ -385,7 +385,7 @@ class ProgressDisplay(LiveDisplay):
         if self.version > 0 or self.totals.counts["loaded"] > 1:  # a new run has nothing to resume
             back = {"": "", "a store": "the stores are back: "}.get(self.away, f"the wait for {self.away} is over: ")
             self._print(f"{self._label(self.version)} {back}resuming from this version", always=bool(self.away))
-        self.away, self.time_left, self.waiting = "", TimeLeft(), events.WaitingEvent()
+        self.away, self.time_left, self.waiting = "", TimeLeft(), WaitingEvent()
 
     def _closed(self, event: Event, facts: events.ClosedEvent) -> None:
         self.time_left.note_version(event.wall, follows_break=self.is_on_hold, starts_anew=facts.starts_anew)
@@ -408,7 +408,7 @@ class ProgressDisplay(LiveDisplay):
             self._print_progress()
 
     def _finished(self) -> None:
-        self.waiting = events.WaitingEvent()
+        self.waiting = WaitingEvent()
         if self.totals.counts["asked"]:
             self._print_progress()
         if missing := self.totals.counts["unevaluated"]:

@@ -24,6 +24,7 @@ from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.from_events.version_scores import ScoreFeed, newest_scores
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.class_scores import macro
+from quorate.schemas.waiting import Trouble, WaitingEvent
 
 NAMED_CLIENTS = 100
 """With more clients, accuracy is given per domain only."""
@@ -124,7 +125,7 @@ class Metrics:
         self.samples: dict[str, dict[tuple[str, ...], float]] = {name: {} for name in GAUGES}
         for name in COUNTERS:
             self.samples[name] = {(reason,): 0 for reason in WITH_REASON[name]} if name in WITH_REASON else {(): 0}
-        self.troubles: dict[str, events.Trouble] = {}
+        self.troubles: dict[str, Trouble] = {}
         ProcessCollector(registry=self.registry)
         self.registry.register(self)
         self.registry.register(ActionMetrics(lambda: actions({run: self.troubles})))
@@ -163,7 +164,7 @@ class Metrics:
             case events.AwayEvent() if not self.is_store_away:
                 self.is_store_away = True
                 self._add("store_outages")
-            case events.WaitingEvent():
+            case WaitingEvent():
                 self.troubles = facts.troubles
             case events.IgnoredEvent():
                 self._add("messages_ignored", reason=facts.reason)

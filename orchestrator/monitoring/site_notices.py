@@ -4,9 +4,10 @@ from contextlib import suppress
 
 from quorate.infra.runtime import Runtime
 from quorate.schemas.errors import StoreError
-from quorate.schemas.events import WaitingEvent, first
+from quorate.schemas.events import first
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
+from quorate.schemas.waiting import WaitingEvent
 
 
 class SiteNotices:

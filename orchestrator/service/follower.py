@@ -8,13 +8,13 @@ from pydantic import ValidationError
 from rich.console import Console
 
 from quorate.infra.terminal.formatting import one_line, print_lines
-from quorate.orchestrator.monitoring.actions import COORDINATOR, Action
+from quorate.orchestrator.monitoring.actions import Action
 from quorate.orchestrator.monitoring.broadcast import Broadcast
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
-from quorate.orchestrator.service.overview import NO_ROOM
-from quorate.orchestrator.service.overview import obstacle as obstacle  # noqa: PLC0414  programs import it from here
+from quorate.orchestrator.service.overview import NO_ROOM, obstacle
 from quorate.orchestrator.service.spool import Ending, Job, Progress, Spool
 from quorate.schemas.run_records import Event
+from quorate.schemas.waiting import COORDINATOR
 
 POLL_S = 0.2
 LOOK_S = 2.0

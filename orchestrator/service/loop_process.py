@@ -22,12 +22,13 @@ from quorate.orchestrator.service.supervisor import OUTAGE
 from quorate.orchestrator.storage import agreements
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, ConfigError, DataError, QuorateError, SettingsError
-from quorate.schemas.events import DeliveredEvent, WaitingEvent, first
+from quorate.schemas.events import DeliveredEvent, first
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.version_scores import ScoreFeed
 from quorate.schemas.run_records import Event
 from quorate.schemas.validation_errors import parse
+from quorate.schemas.waiting import WaitingEvent
 
 if TYPE_CHECKING:
     from quorate.orchestrator.experiment.plan import Plan

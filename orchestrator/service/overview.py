@@ -16,13 +16,13 @@ from quorate.infra.disk.file_status import exists
 from quorate.infra.local.own_servers import OwnServers
 from quorate.infra.settings import Settings
 from quorate.infra.terminal.formatting import counted, size
-from quorate.orchestrator.monitoring.actions import COORDINATOR, Action, actions, after_failure
+from quorate.orchestrator.monitoring.actions import Action, actions, after_failure
 from quorate.orchestrator.service.spool import Job, Spool
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
 from quorate.schemas.advice import Command, Either, advise
 from quorate.schemas.errors import QuorateError
-from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import WEEK_S
+from quorate.schemas.waiting import COORDINATOR, Trouble
 
 NO_ROOM = "room on the coordinator's disk"
 

@@ -32,10 +32,11 @@ from quorate.orchestrator.storage.run_listing import runs_with
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.base import Frozen, canonical
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.events import Trouble, WaitingEvent, still_waiting
+from quorate.schemas.events import still_waiting
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.measure import Measure
 from quorate.schemas.run_records import Event
+from quorate.schemas.waiting import Trouble, WaitingEvent
 
 FOLDER = Path(".quorate/service")
 

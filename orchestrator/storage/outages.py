@@ -17,8 +17,8 @@ from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import BlobUnavailable, BusError, KeyHolderUnavailable, QuorateError, StoreUnavailable
-from quorate.schemas.events import KEY_HOLDER
 from quorate.schemas.messages import TaskFailure
+from quorate.schemas.waiting import KEY_HOLDER
 
 TRANSIENT = (BlobUnavailable, StoreUnavailable, BusError)
 """Errors after which a loop may go on, because a server does not answer. Any other error of a store ends the loop."""

@@ -17,7 +17,6 @@ from pydantic import ValidationError
 from quorate.infra.disk import files
 from quorate.infra.disk.file_status import exists, is_file
 from quorate.infra.formats.safetensors_header import read_metadata
-from quorate.old_paths import keep_released_names
 from quorate.orchestrator.storage.commits import LARGEST
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
 from quorate.orchestrator.storage.journal import read_beginning, read_ends
@@ -25,7 +24,7 @@ from quorate.orchestrator.storage.keys import is_run_name
 from quorate.orchestrator.storage.places import BACKBONE, places_of
 from quorate.orchestrator.storage.run_listing import runs_with
 from quorate.schemas.adapter import AdapterFacts
-from quorate.schemas.advice import Command, Flag, advise
+from quorate.schemas.advice import Command, Flag
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.events import DescribedEvent, StartedEvent, facts_of, first
@@ -294,30 +293,16 @@ def _expected_facts(file: Path) -> dict[str, Any]:
     return found | {"run": report.run, "seed": report.seed, "backbone_fingerprint": report.backbone_fingerprint}
 
 
-# Programs of earlier releases call the following functions with the name of a run or a path.
-
-
-def find_adapter(path: Path, *, needs_run: bool = False) -> Path:
+def find_adapter(path: Path) -> Path:
     """The adapter file that `model_lookup` finds on this disk, or else the path itself. Raises ConfigError."""
     from quorate.orchestrator.storage.model_lookup import Wanted, search  # noqa: PLC0415
 
     if not (on_disk := adapter_in(path) or adapter_in(FOLDER / path)):
         return path
-    found = search(Wanted(str(path)), needs_run=needs_run)
+    found = search(Wanted(str(path)))
     return found if isinstance(found, Path) else on_disk
-
-
-def find_folder(run: str) -> Path:
-    """The folder of a run's result. Raises ConfigError."""
-    if not is_of_run_folder(file := find_adapter(Path(run), needs_run=True)):
-        hint = advise("{}/NAME holds one; {} lists them", FOLDER, Command("runs"))
-        raise ConfigError(f"there is no result of run {run!r} here", hint=hint)
-    return file.parent
 
 
 def read_run_adapter(path: Path) -> "Adapter":
     """The checked adapter that `find_adapter` finds. Raises ConfigError."""
     return checked_adapter(find_adapter(path))
-
-
-keep_released_names(__name__)

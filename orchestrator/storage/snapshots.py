@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 from quorate.infra import settings
 from quorate.infra.disk import files
 from quorate.infra.runtime import connect_blobs
-from quorate.old_paths import keep_released_names
 from quorate.orchestrator.storage import keys, personal_models, run_folder
 from quorate.orchestrator.storage.commits import Commits, JournalReader
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
@@ -203,6 +202,3 @@ class StoredRun:
 
     def _committed(self) -> list[int]:
         return [keys.commit_version(key) for key in self.commits.blobs.keys(keys.versions(self.commits.run))]
-
-
-keep_released_names(__name__)

@@ -7,8 +7,9 @@ from pydantic import ValidationError
 
 from quorate.infra.state_store.state import WAITING, StateStore
 from quorate.schemas.errors import ConfigError, StoreError
-from quorate.schemas.events import WaitingEvent, still_waiting
+from quorate.schemas.events import still_waiting
 from quorate.schemas.run_records import Event
+from quorate.schemas.waiting import WaitingEvent
 
 KEPT_S, BLOCKED_S = 60.0, 3600.0
 """How long the store keeps an event, and one that the loop cannot repeat."""

@@ -19,7 +19,6 @@ from quorate.infra.settings import require_extra
 from quorate.infra.site_access import coordinator_settings
 from quorate.infra.terminal.formatting import plain, print_note, print_warning
 from quorate.infra.terminal.host_commands import spelled
-from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.service.spool import Spool
@@ -413,6 +412,3 @@ def as_yaml_value(value: Any) -> Any:
     if isinstance(value, Path | Result):
         return str(value.adapter_file if isinstance(value, Result) else value)
     return value
-
-
-keep_released_names(__name__)

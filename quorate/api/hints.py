@@ -7,7 +7,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from quorate.old_paths import keep_released_names
 from quorate.schemas.advice import Advice, Flag, Surface, called_from, caller, render
 from quorate.schemas.errors import QuorateError
 
@@ -174,6 +173,3 @@ def name_items(table: Path, items: Mapping[str, str]) -> None:
     """Let `train` name its items from now on, in place of the files of their copy. See `Datasets.learn`."""
     if isinstance(surface := caller(), Datasets):
         surface.learn(table, items)
-
-
-keep_released_names(__name__)

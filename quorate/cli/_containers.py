@@ -14,7 +14,7 @@ import click
 
 from quorate.cli.app import program
 from quorate.cli.compose import data_copy, host_files, proposal
-from quorate.cli.compose.delivery import PAGE, Copier, copy_with_page, holding, saved_runs
+from quorate.cli.compose.delivery import PAGE, Copier, holding, saved_runs
 from quorate.cli.compose.host_user import as_container_user, become_owner
 from quorate.cli.options import EXPERIMENT, F
 from quorate.infra import logs
@@ -127,19 +127,16 @@ def copy(results: Path, owner_of: Path, host_folder: str, record: Path) -> None:
 @click.argument("results", type=FILE)
 @OWNER_OF
 @HOST_FOLDER
-@click.option("--record", type=FILE, help="That of `copy`. Compose files before 0.24 have none.")
+@click.option("--record", type=FILE, required=True, help="That of `copy`.")
 @click.option("--port", default="5555", help="That of Celery Flower on the host.")
 @click.option("--prefix", default="", help="The path of Celery Flower.")
-def deliver(results: Path, *, owner_of: Path, host_folder: str, record: Path | None, port: str, prefix: str) -> None:
+def deliver(results: Path, *, owner_of: Path, host_folder: str, record: Path, port: str, prefix: str) -> None:
     """Wait until the orchestrator ends and its result is in RESULTS, and say where to look."""
-    become_owner(owner_of, results, *filter(None, [record]))
+    become_owner(owner_of, results, record)
     earlier = saved_runs()
     with holding(FOLDER):  # the orchestrator has this lock for as long as it lives
         ended = sorted(saved_runs().items() - earlier.items(), key=lambda run: run[1])
-    folders = [
-        Copier(results, record).deliver(run)[0] if record else copy_with_page(FOLDER / run, results).name
-        for run, _ in ended
-    ]
+    folders = [Copier(results, record).deliver(run)[0] for run, _ in ended]
     time.sleep(POLL_S)  # the copier's own line comes first
     for shown in (Path(host_folder, folder) for folder in folders):
         click.echo(f"the result is in {shown}, and its page is {shown / PAGE}")

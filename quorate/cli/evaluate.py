@@ -42,12 +42,8 @@ _OF_MODEL = ("model", "best", "version", "group", "client", "site", "weights", "
 @click.argument("images", type=FILE, required=False)
 @click.option("--by", multiple=True, metavar="COLUMN", help="Split the scores by a column, owner or a DICOM tag.")
 @click.option("--against", type=MODEL_NAME, metavar="MODEL", help="Compare with a second model on the same images.")
-@click.option(
-    "--against-variant", "--against-group", "against_group", metavar="NAME", help="The --variant of the second model."
-)
-@click.option(
-    "--against-owner", "--against-client", "against_client", metavar="NAME", help="The --owner of the second model."
-)
+@click.option("--against-variant", "against_group", metavar="NAME", help="The --variant of the second model.")
+@click.option("--against-owner", "against_client", metavar="NAME", help="The --owner of the second model.")
 @click.option("--html", metavar="[FILE]", is_flag=False, flag_value="", help="Write a page (evaluation.html).")
 @JSON
 @click.option(

@@ -98,12 +98,11 @@ SEEDS = click.option(
 BEST = click.option("--best", is_flag=True, help="Use the best version by validation score, not the last one.")
 GROUP = click.option(
     "--variant",
-    "--group",
     "group",
     metavar="NAME",
     help="One of the run's models. `visitors` is for new owners without labels.",
 )
-CLIENT = click.option("--owner", "--client", "client", metavar="NAME", help="Use this owner's model, if they differ.")
+CLIENT = click.option("--owner", "client", metavar="NAME", help="Use this owner's model, if they differ.")
 SITE = click.option(
     "--data",
     "site",

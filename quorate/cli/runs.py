@@ -18,10 +18,10 @@ from quorate.reports import _descent, site_results, site_runs
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import QuorateError, SettingsError
-from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.from_events.timeline import RunTimeline
+from quorate.schemas.waiting import Trouble
 from quorate.status import run_rows
 from quorate.status.run_rows import Row
 from quorate.workers.governance.site_file import site_here

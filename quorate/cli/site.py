@@ -13,12 +13,11 @@ from quorate.cli.options import JSON, SiteName
 from quorate.cli.site_removal import OpenRun, stored_runs, submitted_runs
 from quorate.infra.access.keyring import Role
 from quorate.infra.access.permissions import acl_line, user_name
-from quorate.infra.network.redis_urls import sentinels_of, without_login
+from quorate.infra.network.redis_urls import database, redis_url, sentinels_of, without_login
 from quorate.infra.queues.celery_notices import renewing_notices
 from quorate.infra.runtime import connect_blobs
-from quorate.infra.settings import redis_url
 from quorate.infra.sites._classes import announced_terms
-from quorate.infra.sites.address import database, public_address
+from quorate.infra.sites.address import public_address
 from quorate.infra.sites.invitation import join_command
 from quorate.infra.sites.status import site_statuses
 from quorate.infra.state_store.redis_sentinel import primary_of

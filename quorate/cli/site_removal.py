@@ -12,7 +12,7 @@ from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.errors import QuorateError
-from quorate.schemas.events import WaitingEvent
+from quorate.schemas.waiting import WaitingEvent
 
 
 @dataclass(frozen=True)

@@ -20,7 +20,6 @@ from quorate.data.findings import Finding
 from quorate.data.path_list import PathList
 from quorate.data.plain_headers import plain_header
 from quorate.data.selection import ACTIVE
-from quorate.old_paths import keep_released_names
 from quorate.pixels import image_files
 from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
@@ -262,6 +261,3 @@ def why_unreadable(path: Path) -> str:
     except DataError as e:
         return str(e)
     return f"cannot read {path}"
-
-
-keep_released_names(__name__)

@@ -18,7 +18,7 @@ from quorate.compute.tensors import Tensors, cloned, generator, omit
 from quorate.data.encoding import lazy_images
 from quorate.learning.captions import Captions
 from quorate.learning.local_steps import LocalSteps
-from quorate.learning.orchestrator_plugins import KEPT, Aggregator, Fold, kept_by  # noqa: F401  methods use KEPT
+from quorate.learning.orchestrator_plugins import Aggregator, Fold, kept_by
 from quorate.schemas.base import Choice, Frozen, Plugin
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment

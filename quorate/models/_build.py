@@ -18,10 +18,11 @@ from torch.overrides import TorchFunctionMode
 
 from quorate.compute.gpu_errors import is_gpu_error
 from quorate.compute.tensors import Tensors
+from quorate.models._model_files import one_line
 from quorate.models._reproducible import BATCH
 from quorate.models._text_config import text_config
 from quorate.models._towers import prepare
-from quorate.models._weights import ARRAYS, HINT, TABLE, one_line, read, with_whole_table
+from quorate.models._weights import ARRAYS, HINT, TABLE, read, with_whole_table
 from quorate.schemas.errors import ConfigError
 
 Precision = Literal["fp32", "bf16", "fp16"]

@@ -21,11 +21,12 @@ from quorate.models import _block_statistics, _int8, _prompt_embeddings, _siglip
 from quorate.models._any_batch import is_known, with_fixed_layout
 from quorate.models._base import Backbone
 from quorate.models._build import SHAPES_ONLY, Checkpoint, Precision, build, library
+from quorate.models._model_files import one_line
 from quorate.models._module_copies import replaced
 from quorate.models._packed import packed, with_fewer_copies
 from quorate.models._reproducible import BATCH, Room, batch_size, deterministic, encode
 from quorate.models._tower_shape import NOT_INSPECTED, needs_inspection
-from quorate.models._weights import inspect, one_line
+from quorate.models._weights import inspect
 from quorate.models._weights_hash import weights_hash
 from quorate.pixels.image_transform import ImageTransform
 from quorate.schemas.base import canonical

@@ -15,9 +15,9 @@ from quorate.models import _block_statistics
 from quorate.models._build import Checkpoint, build, library
 from quorate.models._clip import Clip
 from quorate.models._folder import CONFIG, WEIGHTS
+from quorate.models._model_files import TOKENIZER
 from quorate.models._text_config import text_config
 from quorate.models._towers import TEXT_CONFIG, siglip_sizes
-from quorate.models._transformers import TOKENIZER
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 

@@ -8,7 +8,7 @@ from pydantic import BaseModel, ConfigDict, Field, PositiveInt, ValidationError
 
 from quorate.infra.disk.files import read_whole
 from quorate.models._build import Checkpoint
-from quorate.models._model_files import MAX_TOKENIZER_SIZE as MAX_TOKENIZER_SIZE  # noqa: PLC0414
+from quorate.models._model_files import MAX_TOKENIZER_SIZE
 from quorate.models._weights import HINT, no_text_tower
 from quorate.schemas.errors import ConfigError
 

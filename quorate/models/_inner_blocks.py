@@ -15,7 +15,6 @@ import torch
 from quorate.models._base import Backbone
 from quorate.models._clip import Clip
 from quorate.models._tower_shape import NOT_INSPECTED, depth_and_width, needs_inspection
-from quorate.models._tower_shape import TIMM_TOWERS as TIMM_TOWERS  # noqa: PLC0414
 from quorate.schemas.base import canonical, digest
 
 

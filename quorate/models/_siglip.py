@@ -12,8 +12,7 @@ from typing import Any, Literal
 import torch
 from pydantic import BaseModel, Field, PositiveInt
 
-from quorate.models._model_files import GEMMA_VOCABULARY as GEMMA_VOCABULARY  # noqa: PLC0414
-from quorate.models._model_files import VOCABULARY as VOCABULARY  # noqa: PLC0414
+from quorate.models._model_files import GEMMA_VOCABULARY, VOCABULARY
 from quorate.models._towers import SIGLIP_NAME
 
 CPU_BATCH = 4

@@ -15,8 +15,8 @@ from quorate.models import _folder, _siglip
 from quorate.models._build import Checkpoint, library
 from quorate.models._bundled import MEAN, STD
 from quorate.models._folder import Spread, file_hash
-from quorate.models._model_files import CONFIG as CONFIG  # noqa: PLC0414
 from quorate.models._model_files import (
+    CONFIG,
     GEMMA_VOCABULARY,
     VOCABULARY,
     WEIGHTS,
@@ -25,7 +25,6 @@ from quorate.models._model_files import (
     find_vocabulary,
     read_json,
 )
-from quorate.models._model_files import TOKENIZER as TOKENIZER  # noqa: PLC0414
 from quorate.models._weights import FOR_OPEN_CLIP, no_text_tower
 from quorate.schemas.errors import ConfigError, WeightsUnavailable
 

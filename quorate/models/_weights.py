@@ -15,7 +15,7 @@ from safetensors.torch import load_file
 
 from quorate.compute.tensors import Tensors
 from quorate.infra.disk.file_status import is_file
-from quorate.models._model_files import one_line as one_line  # noqa: PLC0414
+from quorate.models._model_files import one_line
 from quorate.models._transformers_names import for_open_clip
 from quorate.schemas.errors import ConfigError, WeightsUnavailable
 

@@ -17,16 +17,16 @@ from pydantic import Field, model_validator
 
 from quorate.infra import settings
 from quorate.infra.disk.file_status import exists, is_dir
-from quorate.models import _folder, _local_copies, _transformers
+from quorate.models import _folder, _local_copies, _model_files, _transformers
 from quorate.models._build import Checkpoint, Precision, library
 from quorate.models._bundled import MEAN, STD
 from quorate.models._clip import Clip
 from quorate.models._fit import FitParameter, with_fit
-from quorate.models._model_files import cached_file
+from quorate.models._model_files import cached_file, one_line
 from quorate.models._open_clip_names import architecture_of, published_config, refuse_without_transformers, twin
 from quorate.models._siglip import CPU_BATCH
 from quorate.models._tower_shape import depth_and_width, needs_inspection
-from quorate.models._weights import HINT, one_line
+from quorate.models._weights import HINT
 from quorate.schemas.advice import Command, advise
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError, WeightsUnavailable
@@ -167,7 +167,7 @@ class OpenClip(Clip):
         folder = Path(model.removeprefix(LOCAL)) if model.startswith(LOCAL) else where
         if folder is None or (where is not None and not is_dir(folder)):
             return self._named(where)
-        of_transformers = exists(folder / _transformers.CONFIG) and not exists(folder / _folder.CONFIG)
+        of_transformers = exists(folder / _model_files.CONFIG) and not exists(folder / _folder.CONFIG)
         return self._in(folder, of_transformers=of_transformers)
 
     def _in(self, folder: Path, *, of_transformers: bool) -> Checkpoint:

@@ -30,9 +30,8 @@ import numpy as np
 from PIL import Image, ImageFile, UnidentifiedImageError
 
 from quorate.pixels import bit_depth, dicom, folder_walk, jpeg_reduction, other_formats
-from quorate.pixels.bit_depth import BITS, LARGEST_SAMPLE, OTHER_BYTE_ORDER, PHOTOMETRIC, PLANES  # noqa: F401
 from quorate.pixels.dicom import _Tags
-from quorate.pixels.folder_walk import SIDE_FILES, SYSTEM_FILES  # noqa: F401
+from quorate.pixels.folder_walk import SIDE_FILES
 
 FORMATS = ("PNG", "JPEG", "WEBP", "BMP", "GIF", "TIFF", "AVIF", "HEIF", "PPM")
 """The formats that Pillow decodes. Its other decoders are not used, because some start programs."""

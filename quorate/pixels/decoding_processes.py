@@ -19,7 +19,6 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import IO, cast
 
-from quorate.old_paths import keep_released_names
 from quorate.pixels.image_files import decode, read
 from quorate.pixels.image_transform import Bytes, ImageTransform
 from quorate.schemas.errors import DataError
@@ -139,6 +138,3 @@ def main(compile_after_s: float = COMPILE_AFTER_S) -> None:
 
 if __name__ == "__main__":
     main()
-
-
-keep_released_names(__name__)

@@ -24,12 +24,13 @@ from quorate.reports import retrieval
 from quorate.schemas.advice import Command
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment, Rounds
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events._image_sets import ImageSet
 from quorate.schemas.from_events.comparison import ComparedRun, Comparison, Difference, Estimate, SeedGroup
 from quorate.schemas.from_events.measure import Measure, measured
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.report import Accuracies
+from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import Event
 
 MEASURES = ("mean", "gain", "worst", "held_out")

@@ -12,11 +12,12 @@ from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.names import joined
 from quorate.schemas.report import Pace
 from quorate.schemas.run_records import Event
+from quorate.schemas.waiting import KEY_HOLDER
 
 MOST_RANGES = 3
 _ROUTINE = ("too stale", "moved", "the run is on hold", "started anew")
 """Reasons for a lost task that say nothing about its site."""
-_STORES = {"redis": "Redis", "objects": "The object store", kinds.KEY_HOLDER: "The key holder"}
+_STORES = {"redis": "Redis", "objects": "The object store", KEY_HOLDER: "The key holder"}
 
 
 @dataclass

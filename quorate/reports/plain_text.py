@@ -23,7 +23,6 @@ from quorate.infra.terminal.formatting import (
     table,
     wrapped,
 )
-from quorate.old_paths import keep_released_names
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.orchestrator.storage.journal import read_ends
 from quorate.reports import _sections, next_steps, short_report
@@ -374,6 +373,3 @@ def _client_table(report: Report) -> Table:
     head += ["adapter"] if report.adapters else []
     share = "share of the weight since the new start" if report.weights_anew else "share of the weight"
     return table(head, rows, title=f"run {report.run}: {measure_of(report)} in %, updates, {share} in %")
-
-
-keep_released_names(__name__)

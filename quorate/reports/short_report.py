@@ -25,7 +25,7 @@ from quorate.reports.next_steps import has_untrained_shared
 from quorate.reports.screen import HEIGHT, Step, screen
 from quorate.schemas import exposure
 from quorate.schemas.advice import Command, Flag, advise
-from quorate.schemas.events import COARSE_NUMBERS, WaitingEvent, exposures_in
+from quorate.schemas.events import COARSE_NUMBERS, exposures_in
 from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.measure import Measure, measure_of, owner_scores
 from quorate.schemas.from_events.timeline import RunTimeline
@@ -37,6 +37,7 @@ from quorate.schemas.scores._scored import Estimate
 from quorate.schemas.scores.benefit import Question
 from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.schemas.scores.class_scores import ranking_scores
+from quorate.schemas.waiting import WaitingEvent
 
 _UNCLEAR = "unclear"
 _LONGEST_LIST = 80

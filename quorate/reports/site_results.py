@@ -8,11 +8,9 @@ from rich.console import Console
 from quorate.infra.terminal.formatting import ago, counted, percent, print_lines, table
 from quorate.orchestrator.outcome import reviews
 from quorate.orchestrator.outcome.retrieval import mean_recalls
-from quorate.orchestrator.storage.kept_versions import (  # noqa: F401 - earlier releases had these names here
-    COUNTS,
+from quorate.orchestrator.storage.kept_versions import (
     early_model,
     evaluations_up_to,
-    journal,
 )
 from quorate.reports import retrieval
 from quorate.schemas.early_model import EarlyModel

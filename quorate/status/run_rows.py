@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from quorate.infra.terminal import formatting
 from quorate.infra.terminal.formatting import one_line
-from quorate.orchestrator.monitoring.actions import COORDINATOR, Action, actions
+from quorate.orchestrator.monitoring.actions import Action, actions
 from quorate.orchestrator.outcome import absences, private_scores, reviews
 from quorate.orchestrator.service.overview import NO_ROOM, obstacle
 from quorate.orchestrator.service.spool import Job, Spool
@@ -16,13 +16,12 @@ from quorate.reports.run_catalog import RunCatalog
 from quorate.reports.short_report import scored_version
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.events import WaitingEvent
 from quorate.schemas.from_events.measure import Measure, measure_of
 from quorate.schemas.from_events.protection import protection_label
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.from_events.version_scores import VersionScores
-from quorate.schemas.waiting import held_model
+from quorate.schemas.waiting import COORDINATOR, WaitingEvent, held_model
 
 HEAD = ("run", "status", "version", "last", "mean", "worst", "")
 

@@ -6,11 +6,11 @@ from typing import Literal
 from pydantic import Field, NonNegativeInt
 
 from quorate.schemas.base import Frozen, Name
-from quorate.schemas.events import WaitingEvent
 from quorate.schemas.from_events.version_scores import VersionScores
 from quorate.schemas.messages import ALL
 from quorate.schemas.report import Pace, Report
 from quorate.schemas.scores.class_scores import OptionalShare
+from quorate.schemas.waiting import WaitingEvent
 
 Status = Literal["running", "unfinished", "finished", "failed", "cancelled"]
 """running: a loop owns the run. unfinished: no loop owns it, but it has not ended."""

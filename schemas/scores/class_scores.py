@@ -10,7 +10,6 @@ from typing import Annotated, Any, Self
 
 from pydantic import Field, NonNegativeInt, PositiveInt, model_validator
 
-from quorate.old_paths import keep_released_names
 from quorate.schemas.base import Frozen, Label
 from quorate.schemas.scores.histograms import Histogram
 
@@ -282,6 +281,3 @@ def _average_precisions(predictions: Iterable[Predictions]) -> Mapping[int, floa
             sums[c] += label.average_precision * label.images
             images[c] += label.images
     return {c: min(1.0, sums[c] / count) for c, count in images.items() if count}
-
-
-keep_released_names(__name__)

@@ -21,8 +21,9 @@ from quorate.orchestrator.aggregators.mean import Mean
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.experiment import Experiment, Rounds
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL, BlobRef
+from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import Accepted, Commit, Event
 from tests.support.contexts import aggregation_after, context_of
 from tests.support.embedded import run

@@ -11,7 +11,7 @@ import torch
 from quorate.compute.tensors import Tensors, unpack
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.plugins import load
-from quorate.learning.method import kept_by
+from quorate.learning.orchestrator_plugins import kept_by
 from quorate.learning.pipeline import open_update
 from quorate.orchestrator.aggregators.ca2fl import Ca2fl, CalibratedFold
 from quorate.orchestrator.experiment.loader import plan

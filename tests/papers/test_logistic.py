@@ -9,8 +9,9 @@ from torch.nn import functional
 
 from benchmarks.photos.labelling import pooled
 from quorate.compute.tensors import generator
+from quorate.learning.linear.losses import proximal_logits
 from quorate.learning.method import Client, Examples, added
-from quorate.learning.methods.logistic import Logistic, proximal_logits
+from quorate.learning.methods.logistic import Logistic
 from quorate.learning.training import accuracy
 from quorate.schemas.messages import ALL
 from tests.support import toys

@@ -12,7 +12,8 @@ from hypothesis import strategies as st
 from quorate.compute.tensors import Tensors
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.plugins import load
-from quorate.learning.method import KEPT, Update
+from quorate.learning.method import Update
+from quorate.learning.orchestrator_plugins import KEPT
 from quorate.learning.pipeline import Codec, encode_update, of_method
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.commits import Commits

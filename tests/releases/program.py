@@ -1,7 +1,4 @@
-"""A program as users wrote it against the first release: one plugin of each family, by the documented names alone.
-
-It stands for their code, so it is never changed to fit a newer Quorate. What breaks it, breaks theirs.
-"""
+"""A user's program with one plugin of each family."""
 
 import hashlib
 from pathlib import Path
@@ -11,19 +8,35 @@ import torch
 from PIL import Image
 from pydantic import PositiveInt
 from torch import nn
-from workers.data.images import Images, read_folder
-from workers.local import Fit, LocalMethod
-from workers.method import KEPT, Client, Examples, Merged, Method, State, Traits, Update, kept_by
-from workers.methods._local import Adapter
-from workers.pipeline import Codec, Transform
-from workers.plugins import load
-from workers.readout import Cosine
-from workers.setting import Setting
-from workers.tensors import Tensors, generator
-from workers.training import Recipe, accuracy, fit, local_update
 
-from schemas.base import Choice, Frozen
-from schemas.errors import ConfigError, DataError
+from quorate import ConfigError, DataError
+from quorate.compute.tensors import generator
+from quorate.infra.plugins import load
+from quorate.learning.orchestrator_plugins import KEPT, kept_by
+from quorate.learning.training import accuracy, fit
+from quorate.plugin import (
+    Adapter,
+    Choice,
+    Client,
+    Codec,
+    Cosine,
+    Examples,
+    Fit,
+    Frozen,
+    Images,
+    LocalMethod,
+    Merged,
+    Method,
+    Recipe,
+    Setting,
+    State,
+    Tensors,
+    Traits,
+    Transform,
+    Update,
+    local_update,
+    read_folder,
+)
 
 
 class Shift(nn.Module):

@@ -1,6 +1,5 @@
-"""Programs written against the first release run: their plugins, commands, keys, variables and metrics."""
+"""Programs that follow the manual run: their plugins, commands, keys, variables and metrics."""
 
-from dataclasses import fields
 from pathlib import Path
 
 import click
@@ -9,16 +8,13 @@ import yaml
 
 from quorate.cli import app
 from quorate.infra import settings
-from quorate.learning.method import Traits
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.monitoring import prometheus
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import ClientResult, Description, Split, TaskFailure
 from tests.support.embedded import run as run_here
 from tests.support.toys import paint
 
 OWN = "tests.releases.program"
-pytestmark = pytest.mark.filterwarnings("ignore:.* is now quorate:DeprecationWarning")
 
 COMMANDS = """
 run mine.yaml --name a --json --set rounds.versions=5 --set seed=1
@@ -42,8 +38,8 @@ worker --pool
 worker --site clinic --data mine.yaml
 up --workers 3
 version
-predict a.safetensors a.png b.png --top 3 --json --group all --weights mine.yaml --plugin own:Method
-export a --to out --group all --weights mine.yaml --plugin own:Method
+predict a.safetensors a.png b.png --top 3 --json --variant all --weights mine.yaml --plugin own:Method
+export a --to out --variant all --weights mine.yaml --plugin own:Method
 """
 
 VARIABLES = {
@@ -137,21 +133,3 @@ def test_every_key_of_an_experiment_is_understood(tmp_path: Path) -> None:
 
 def test_metrics_keep_their_names() -> None:
     assert {*prometheus.COUNTERS, *prometheus.GAUGES, *prometheus.HISTOGRAMS} >= set(METRICS.split())
-
-
-def test_a_loop_of_the_first_release_understands_what_a_worker_says() -> None:
-    split = Split(train=1, val=0, test=0)
-    description = Description(clients={"a": split}, classes=("boat",), fingerprint="x")
-    failure = TaskFailure(run="a", task_id="t", attempt=1, code="client", message="no")
-    assert description.model_dump().keys() == {
-        "site", "clients", "held_out", "classes", "skipped", "domains", "fingerprint"
-    }  # fmt: skip
-    assert failure.model_dump().keys() == {"wire", "run", "task_id", "attempt", "code", "message"}
-    assert ClientResult(client="a").model_dump().keys() == {
-        "client", "update", "private", "weight", "metrics", "payload_bytes", "encodes", "failed"
-    }  # fmt: skip
-
-
-def test_traits_are_in_the_order_of_0_3() -> None:
-    then = "sums lossy discounted trains pools needs_public cached aggregates sees_each groups ensembles means"
-    assert [field.name for field in fields(Traits)][:12] == then.split()

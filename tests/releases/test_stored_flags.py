@@ -19,7 +19,7 @@ import quorate
 from tests.support.objectives import command
 from tests.support.site_federation import TOY
 
-WHOSE = {"owners": (), "visitors": ("--group", "visitors"), "north": ("--client", "north-0")}
+WHOSE = {"owners": (), "visitors": ("--variant", "visitors"), "north": ("--owner", "north-0")}
 
 
 @pytest.fixture(autouse=True)

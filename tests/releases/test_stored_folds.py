@@ -23,7 +23,7 @@ from quorate.models.open_clip import OpenClip
 from tests.support.objectives import command
 from tests.support.site_federation import TOY
 
-WHOSE = {"visitors": ("--group", "visitors"), "north": ("--client", "north-0")}
+WHOSE = {"visitors": ("--variant", "visitors"), "north": ("--owner", "north-0")}
 LEARNED = 3 * 3 * 15
 """Owners, classes and images of each."""
 

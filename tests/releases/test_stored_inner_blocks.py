@@ -58,7 +58,7 @@ def test_each_model_of_a_run_predicts_what_it_did(whose: str, expected: Any) -> 
     np.testing.assert_allclose(found, expected["probabilities"][whose], atol=1e-4)
 
 
-@pytest.mark.parametrize(("whose", "options"), [("owners", ()), ("visitors", ("--group", "visitors"))])
+@pytest.mark.parametrize(("whose", "options"), [("owners", ()), ("visitors", ("--variant", "visitors"))])
 def test_an_export_predicts_what_its_run_did(whose: str, options: tuple[str, ...], expected: Any) -> None:
     found = predicted("exported", *expected["images"], *options)
     np.testing.assert_allclose(found, expected["probabilities"][whose], atol=1e-3)

@@ -36,7 +36,7 @@ def stored(tmp_path: Path) -> Path:
 
 @pytest.mark.parametrize("method", METHODS)
 def test_a_finished_run_is_shown_audited_and_used(quorate: Quorate, method: str) -> None:
-    whose = () if method == "fedins" else ("--client", "client-0")
+    whose = () if method == "fedins" else ("--owner", "client-0")
     for command in (("report", method), ("audit", method), ("predict", method, *PREDICT, *whose)):
         said = quorate(*command)
         assert said.code == 0, said
@@ -54,12 +54,12 @@ def test_an_interrupted_run_ends_as_it_would_have_in_its_release(quorate: Quorat
 
 @pytest.mark.parametrize(("client", "group"), [("client-0", "heads"), ("client-3", "all")])
 def test_a_client_gets_the_model_of_its_group(quorate: Quorate, client: str, group: str) -> None:
-    own = quorate("predict", "feddf", *PREDICT, "--client", client)
-    shared = quorate("predict", "feddf", *PREDICT, "--group", group)
+    own = quorate("predict", "feddf", *PREDICT, "--owner", client)
+    shared = quorate("predict", "feddf", *PREDICT, "--variant", group)
     assert json.loads(own.out)["images"] == json.loads(shared.out)["images"]
 
 
 def test_without_the_store_the_group_must_be_named(quorate: Quorate, stored: Path) -> None:
     shutil.rmtree(stored / ".quorate")
-    said = quorate("predict", "feddf", *PREDICT, "--client", "client-0")
+    said = quorate("predict", "feddf", *PREDICT, "--owner", "client-0")
     assert said.code == 2 and "QUORATE_BLOBS" in said.err and "--variant: all, heads" in said.err, said

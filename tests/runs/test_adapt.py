@@ -96,7 +96,7 @@ def test_the_result_has_no_flag_and_no_promise_of_its_parent_and_its_card_names_
     card = Path("own/README.md").read_text(encoding="utf-8")
     assert "`joint@4`" in card and joint.details.adapter_sha256 in card and "images have no protection" in card
     assert json.loads(Path("own/config.json").read_bytes())["lineage"][0]["run"] == "joint"
-    for option in (["--group", "visitors"], ["--error-rate", "0.3"], ["--client", "north-0"]):
+    for option in (["--variant", "visitors"], ["--error-rate", "0.3"], ["--owner", "north-0"]):
         assert isinstance(command("predict", "own", "later", *option).exception, ConfigError)
     with pytest.raises(ConfigError, match="start from the original model, joint@4"):
         trained("next", start_from="own")

@@ -123,4 +123,4 @@ def test_validation_chooses_nothing_under_differential_privacy(images, tmp_path)
         plan(peaked(images, patience=1, privacy={"epsilon": 8}))
     made = peaked(images, 1, privacy={"epsilon": 8})
     with pytest.raises(ConfigError, match="has no best version"):
-        run_folder.find_best(run_folder.save(run(made, tmp_path), made, tmp_path))
+        run_folder.best_in(run_folder.save(run(made, tmp_path), made, tmp_path))

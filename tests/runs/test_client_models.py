@@ -63,7 +63,7 @@ def test_the_report_says_whose_adapter_is_whose(name: str, capsys: pytest.Captur
 def test_each_client_has_the_model_that_it_was_evaluated_with(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     one, other = (quorate.load(name, client=client, plugins=[TOY]).predict_proba(IMAGE) for client in EACH)
     assert not np.allclose(one, other)
-    command.main(["predict", name, IMAGE, "--client", "noisy-0", "--json", "--plugin", TOY], standalone_mode=False)
+    command.main(["predict", name, IMAGE, "--owner", "noisy-0", "--json", "--plugin", TOY], standalone_mode=False)
     (told,) = json.loads(capsys.readouterr().out)["images"]
     assert told["top"][0]["probability"] == pytest.approx(one.max(), abs=1e-4)
 
@@ -125,10 +125,10 @@ def test_a_site_uses_the_personal_model_that_it_keeps(tmp_path: Path, capsys: py
     model = quorate.load("own", client="elsewhere", site="site.yaml", plugins=[TOY]).model
     assert model.adapter.logits.weight.equal(kept["weight"])
     words = ["predict", "own", IMAGE, "--plugin", TOY]
-    command.main([*words, "--client", "elsewhere"], standalone_mode=False)  # site.yaml is in this folder
+    command.main([*words, "--owner", "elsewhere"], standalone_mode=False)  # site.yaml is in this folder
     Path("site.yaml").rename("clinic.yaml")
     with pytest.raises(ConfigError, match=r"add --data site\.yaml"):
-        command.main([*words, "--client", "elsewhere"], standalone_mode=False)
-    for more, is_shared in (([], True), (["--client", "elsewhere", "--data", "clinic.yaml"], False)):
+        command.main([*words, "--owner", "elsewhere"], standalone_mode=False)
+    for more, is_shared in (([], True), (["--owner", "elsewhere", "--data", "clinic.yaml"], False)):
         command.main([*words, *more], standalone_mode=False)
         assert ("this is the shared model" in capsys.readouterr().err) == is_shared

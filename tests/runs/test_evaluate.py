@@ -135,7 +135,7 @@ def test_images_of_a_class_that_the_model_lacks_count_as_wrong(model):
 
 
 def test_trained_images_are_named_also_under_another_name_and_the_rest_is_scored_alone(model):
-    tested = {path.parts[-2:] for path, _ in pictures.of_test_splits(*_split_of(model))}
+    tested = {path.parts[-2:] for path, _ in pictures.tested_images(*_split_of(model))}
     learned = [path for path in files("first") if path.parts[-2:] not in tested][::8]
     copies = {Path("later", path.parent.name, f"copy-{path.name}").absolute(): path for path in learned}
     before = quorate.evaluate(model, "later")
@@ -292,7 +292,7 @@ def test_a_truncated_image_is_named_and_left_out(model):
         (["first", "later", "--at", "north"], "name either the IMAGES"),
         (["first", "--at", "north", "--by", "sex"], "--by does not go with --at"),
         (["first", "later", "--set", "seed=1"], "--set needs --at"),
-        (["first", "later", "--against-group", "visitors"], "need --against"),
+        (["first", "later", "--against-variant", "visitors"], "need --against"),
         (["first", "later", "--html", "nowhere/page.html"], "cannot write"),
         (["first", "later", "--layout", "*/{class}.png"], "knows none of the classes"),
         (["first", "nowhere"], "nowhere"),

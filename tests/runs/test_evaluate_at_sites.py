@@ -190,7 +190,7 @@ def test_sites_score_the_model_for_visitors_with_its_share_of_zero_shot(mini, co
     found = []
     for group in (None, "visitors"):
         found.append(quorate.evaluate(quorate.load("mixed", group=group), "south/site.yaml").accuracy)
-        sent = ask("mixed", "--json", *(("--group", group) if group else ()))
+        sent = ask("mixed", "--json", *(("--variant", group) if group else ()))
         assert sent["owners"]["south"]["accuracy"]["value"] == pytest.approx(found[-1])
     assert found[0] != found[1]
 
@@ -204,7 +204,7 @@ def test_sites_score_the_model_with_inner_blocks_or_that_for_visitors(mini, conn
     found = {}
     for group in (None, "visitors"):
         own = quorate.evaluate(quorate.load("inner", group=group), "south/site.yaml")
-        sent = ask("inner", "--json", *(("--group", group) if group else ()))
+        sent = ask("inner", "--json", *(("--variant", group) if group else ()))
         assert sent["owners"]["south"]["accuracy"]["value"] == pytest.approx(own.accuracy)
         found[own.model] = "inner_blocks" in read_metadata(Path("runs", sent["run"], "adapter.safetensors"))
     assert found == {"inner@1": True, "inner@1 (visitors)": False}

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.schemas.base import canonical
+from quorate.schemas.base import Facts, canonical
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.events import TYPES, Facts, facts_of
+from quorate.schemas.events import TYPES, facts_of
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.run_records import Event
 from tests.support.embedded import run

@@ -18,9 +18,9 @@ from quorate.cli.run import print_result
 from quorate.data.encoding.features import Features
 from quorate.learning.inference import onnx_model
 from quorate.learning.inference.adapter_file import Adapter, of_group, read_adapter
-from quorate.learning.methods._narrow_gate import unit_parts
 from quorate.learning.methods.fedclip import FedClip
 from quorate.learning.methods.logistic import Logistic
+from quorate.learning.unit_length import unit_parts
 from quorate.models._inner_blocks import InnerBlocks, WithStatistics, inner_blocks
 from quorate.models.open_clip import OpenClip
 from quorate.models.small import Small

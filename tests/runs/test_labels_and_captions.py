@@ -79,7 +79,7 @@ def test_reports_name_the_scores(results, objective, score):
 
 def test_pictures_show_all_labels_and_no_captions(results, table):
     result = results["multi_label", "fedclip"]
-    tested = pictures.of_test_splits(
+    tested = pictures.tested_images(
         Experiment.model_validate(scenes_experiment(table, "multi_label")), table.parent, ()
     )
     path, labels = next(image for image in tested if "," in image[1] and result.predict_labels(image[0])[0][1:])

@@ -8,7 +8,7 @@ import torch
 
 from quorate.compute.tensors import fingerprint
 from quorate.infra.object_store.blobs import FileBlobs
-from quorate.learning.method import KEPT
+from quorate.learning.orchestrator_plugins import KEPT
 from quorate.orchestrator.engine.core.groups import lag
 from quorate.orchestrator.storage.commits import Commits
 from tests.support.crashes import assert_survives_crashes

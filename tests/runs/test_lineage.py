@@ -7,9 +7,8 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.orchestrator.storage import _used_names
+from quorate.orchestrator.storage import _used_names, kept_versions
 from quorate.orchestrator.storage.journal import read_journal
-from quorate.reports import site_results
 from quorate.use.export import model_card
 from quorate.workers.governance.kept_results import KeptResults
 from tests.support.site_federation import Federation, command
@@ -95,6 +94,6 @@ def test_an_adapter_file_alone_names_its_run_and_admits_the_gap(months):
 def test_a_site_s_card_names_the_earlier_run_and_no_other_site(months, tmp_path):
     sites = Federation(tmp_path / "sites")
     sites.run("apr", model="tiny", method={"name": "logistic"}, start_from=str(Path.cwd() / "runs/mar"))
-    kept = site_results.evaluations_up_to(KeptResults(tmp_path / "sites/north/private"), "apr", 2)
-    told = "\n".join(model_card.earlier_runs(site_results.journal(kept)))
+    kept = kept_versions.evaluations_up_to(KeptResults(tmp_path / "sites/north/private"), "apr", 2)
+    told = "\n".join(model_card.earlier_runs(kept_versions.journal(kept)))
     assert "| mar |" in told and model_card.AT_SITE in told and "south" not in told

@@ -227,7 +227,7 @@ def test_an_export_knows_its_model_and_says_where_the_scores_are():
     for call in (model.report, lambda: quorate.compare([model])):
         with pytest.raises(ConfigError, match="load its run, runs/joint"):
             call()
-    for other in (["lone.safetensors"], ["exported", "--group", "visitors"]):
+    for other in (["lone.safetensors"], ["exported", "--variant", "visitors"]):
         assert "export its run, runs/joint" in refusal("export", *other, "--to", "again")
     for option in (["--best"], ["--version", "10"]):
         assert "holds only version 12" in refusal("predict", "exported", "new", *option)
@@ -279,7 +279,6 @@ def test_what_only_takes_runs_is_not_disturbed_by_an_export_of_that_name(expecte
     bundle.export("joint", tmp_path / "export")
     assert predicted(Name(str(tmp_path / "export")))[0] == expected["last"][0]
     assert "joint" in str(quorate.compare(["joint"]))
-    assert run_folder.find_folder("joint") == Path("runs/joint")
     assert "wrote" in command("report", "joint", "--html", "--pictures", "new").stderr
 
 
@@ -298,7 +297,7 @@ def test_the_export_of_another_run_does_not_supply_a_version_that_the_run_lacks(
 def test_the_export_of_a_client_is_that_client_s_model_in_the_run(expected, namesake):
     namesake("alone", "each/clients/flat-0/adapter.safetensors")
     assert predicted(Name("alone", {"client": "flat-0"}))[0] == expected["personal"][0]
-    for options in ([], ["--client", "noisy-0"]):
+    for options in ([], ["--owner", "noisy-0"]):
         assert "both a path and a run" in refusal("predict", "alone", "new", *options)
 
 
@@ -316,18 +315,11 @@ def test_an_export_with_the_name_of_its_run_lends_it_the_backbone(expected, requ
     assert predicted(Name("joint"))[1] == close_to(expected["last"][1])
 
 
-def test_the_functions_of_earlier_releases_find_a_version_that_was_copied():
-    quorate.load("joint@10")
-    assert run_folder.find_folder("joint@10") == Path("runs/joint@10")
-    assert run_folder.read_run_adapter(Path("joint@10")).facts.version == 10
-
-
 def test_a_name_has_one_meaning_if_the_models_are_equal_or_only_one_has_the_version(expected, namesake):
     namesake("joint", "exported/adapter.safetensors")
     assert quorate.load("joint").accuracy is not None
     for kind in ("last", "best", "earlier", "visitors"):
         assert predicted(MODELS[kind][0])[0] == expected[kind][0]
-    assert snapshots.find_version("joint", 10).version == 10
 
 
 def test_a_file_that_is_no_adapter_does_not_hide_a_run(expected, request):

@@ -11,9 +11,10 @@ from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.engine.effects.awaited_clients import show_rounds
 from quorate.orchestrator.engine.effects.rounds import RoundEffects
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.monitoring.actions import COORDINATOR, actions
+from quorate.orchestrator.monitoring.actions import actions
 from quorate.orchestrator.storage import agreements, keys, sum_members
 from quorate.schemas.events import facts_of
+from quorate.schemas.waiting import COORDINATOR
 from tests.support.crashes import NEVER, places
 from tests.support.embedded import Fuse, Killed
 from tests.support.four_sites import FOUR, NARROW

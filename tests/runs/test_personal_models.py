@@ -86,7 +86,7 @@ def test_an_owner_gets_the_personal_model_whose_score_is_reported(rows, method):
 
 def test_a_personal_model_is_exported_and_a_damaged_one_is_refused(rows, monkeypatch, capsys):
     result, file = quorate.run(experiment(personal=True)), rows[0][0]
-    expected = command("predict", result.name, file, "--client", "flat")
+    expected = command("predict", result.name, file, "--owner", "flat")
     assert exported(quorate.load(result.folder, client="flat"), file, monkeypatch, capsys) == expected
     assert command("predict", f"export-{result.name}", file) == expected
     card = Path(f"export-{result.name}/README.md").read_text()

@@ -9,7 +9,7 @@ from quorate.orchestrator.privacy.key_holder_server import answer
 from quorate.orchestrator.run import execute
 from quorate.schemas.causes import Stop, classify
 from quorate.schemas.errors import KeyHolderUnavailable
-from quorate.schemas.events import KEY_HOLDER
+from quorate.schemas.waiting import KEY_HOLDER
 from tests.support.four_sites import FOUR, images, joint
 from tests.support.hospitals import PENDING, Trouble
 from tests.support.slow_encoder import SLOW_BACKBONE

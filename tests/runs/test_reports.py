@@ -99,7 +99,7 @@ def test_pictures_of_a_folder_are_small_and_lose_their_metadata(plain, images, t
 
 def test_the_images_of_sites_are_not_shown(tmp_path):
     with pytest.raises(ConfigError, match="stay at its sites"):
-        pictures.of_test_splits(experiment(), tmp_path, None)
+        pictures.tested_images(experiment(), tmp_path, None)
 
 
 def test_several_runs_share_a_page_on_which_their_settings_stay_text(plain, images, tmp_path):

@@ -76,13 +76,13 @@ def test_the_last_version_reaches_every_site(federation, changes):
 def test_a_site_has_its_own_model_also_after_keep_days(federation, tmp_path, changes):
     if "adapters" in str(changes):
         changes = changes | {"public": {"name": "folder", "params": {"root": str(tmp_path / "south" / "images")}}}
-    expected = predicted(saved(federation.run(**changes), tmp_path / "coordinator"), "--client", "north")
+    expected = predicted(saved(federation.run(**changes), tmp_path / "coordinator"), "--owner", "north")
     for file in Path("private").rglob("*"):
         os.utime(file, (0, 0))
     federation.run("later", method={"name": "local_only"}, rounds={"versions": 1})
     assert not Path("private/r").exists()
-    assert predicted("r", "--client", "north") == expected
-    assert "has no owner south" in str(command("predict", "r", IMAGE, "--client", "south", "--plugin", TOY).exception)
+    assert predicted("r", "--owner", "north") == expected
+    assert "has no owner south" in str(command("predict", "r", IMAGE, "--owner", "south", "--plugin", TOY).exception)
 
 
 def test_a_site_lists_the_score_of_a_method_s_personal_model_as_personal(federation):
@@ -108,12 +108,12 @@ def test_a_site_knows_its_own_scores_also_those_that_it_withheld_and_nobody_else
 @pytest.mark.slow
 def test_a_site_exports_with_its_own_figures_only(federation):
     federation.run(model={"backbone": {"name": "tiny"}}, method={"name": "logistic"}, evaluate={"personal": True})
-    said = command("export", "r", "--to", "own", "--client", "north")
+    said = command("export", "r", "--to", "own", "--owner", "north")
     assert said.exit_code == 0, said.exception
     card = Path("own/README.md").read_text()
     assert "of 2 sites" in card and "figures are those of the site `north`" in card and "south" not in card
     assert "are exact" not in card + said.stdout
-    assert predicted("own")["sha256"] == predicted("r", "--client", "north")["sha256"]
+    assert predicted("own")["sha256"] == predicted("r", "--owner", "north")["sha256"]
 
 
 @pytest.mark.slow

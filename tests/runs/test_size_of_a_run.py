@@ -9,7 +9,6 @@ import torch
 import yaml
 
 import quorate
-from quorate.discovery.show.new_experiment import PHOTOS, training_texts
 from quorate.infra import memory, settings
 from quorate.infra.sites import calls
 from quorate.learning.methods.logistic import Logistic
@@ -168,18 +167,3 @@ def test_auto_keeps_all_labels_with_privacy_and_after_a_run_with_folds():
     assert not fold_rules.against_auto(auto.with_all_labels(True), large, 2, None)
     assert not fold_rules.against_auto(auto, large, 2, EarlierRun(run="old", seed=0, has_folds=True))
     assert not fold_rules.against_auto(experiment(privacy={"epsilon": 3, "unit": "image"}, **AUTO), large, 2, None)
-
-
-@pytest.mark.parametrize(
-    ("backbone", "images", "classes", "owners", "line"),
-    [
-        (PHOTOS, 1920, 12, 12, "true  # learn from all images"),
-        ("small", 1000, 10, 40, "true  # learn from all images"),
-        (PHOTOS, 1000, 10, 40, "false  # the folds of 40 owners with 10 classes are large"),
-        (PHOTOS, 20_000, 200, 4, "false  # 20,000 images gain little from folds"),
-    ],
-)
-def test_init_counts_images_classes_and_owners_for_folds(backbone, images, classes, owners, line):
-    texts = training_texts("logistic", backbone, classes, images, owners=owners)
-    assert f"use_all_labels: {line}" in texts["method"]
-    assert ("inner_blocks: true" in texts["inner_blocks"]) == (backbone == PHOTOS)

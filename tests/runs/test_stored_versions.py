@@ -74,8 +74,8 @@ def test_the_folder_of_a_run_serves_without_its_store_and_a_namesake_there_is_ig
 def test_only_the_newest_version_has_the_personal_models_of_its_method(folder):
     stopped(asked(20, method={"name": "local_only"}), folder, 2)
     quorate.run(asked(2, method={"name": "local_only"}), name="short", verbose=False)
-    assert predicted("r", "--client", "flat-0")["sha256"] == predicted("short", "--client", "flat-0")["sha256"]
-    assert "at version 0 is not stored" in predicted("r", "--client", "flat-0", "--version", "0")
+    assert predicted("r", "--owner", "flat-0")["sha256"] == predicted("short", "--owner", "flat-0")["sha256"]
+    assert "at version 0 is not stored" in predicted("r", "--owner", "flat-0", "--version", "0")
 
 
 @pytest.mark.slow

@@ -36,7 +36,7 @@ from quorate.orchestrator.service.spool import Job, Service, Spool, Submission
 from quorate.orchestrator.storage import lease, outages
 from quorate.orchestrator.storage.waiting import save_waiting
 from quorate.schemas.errors import KeyHolderUnavailable
-from quorate.schemas.events import KEY_HOLDER
+from quorate.schemas.waiting import KEY_HOLDER
 from quorate.status.live_page import render
 from quorate.status.snapshot import Snapshots
 from tests.support.embedded import Killed

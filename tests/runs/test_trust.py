@@ -16,7 +16,7 @@ from quorate.orchestrator.outcome._trust import trust_at
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage._deletion import site_files
 from quorate.orchestrator.storage.journal import read_journal
-from quorate.reports.site_results import evaluations_up_to, journal
+from quorate.orchestrator.storage.kept_versions import evaluations_up_to, journal
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.use.export import model_card
 from quorate.workers.governance.kept_results import KeptResults

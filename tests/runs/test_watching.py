@@ -12,8 +12,8 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage.commits import Commits, JournalReader
 from quorate.schemas.causes import Cause
-from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import ALL
+from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import OpenTask, Round
 from tests.support import embedded
 from tests.support.hospitals import PENDING, Federation, Trouble, federated, painted

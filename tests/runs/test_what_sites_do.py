@@ -36,11 +36,12 @@ from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.activity import Activity
 from quorate.schemas.causes import Cause, Stop
 from quorate.schemas.errors import StoreUnavailable
-from quorate.schemas.events import LASTING_S, STARTS_ANEW, TRUE_S, WaitingEvent, first
+from quorate.schemas.events import STARTS_ANEW, first
 from quorate.schemas.messages import ALL, Description, Split
 from quorate.schemas.privacy import MaskRequest, Terms
 from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import Event, OpenTask, Round
+from quorate.schemas.waiting import LASTING_S, TRUE_S, WaitingEvent
 from quorate.status import run_rows
 from quorate.status.live_page import render
 from quorate.status.snapshot import Snapshots

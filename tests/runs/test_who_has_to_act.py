@@ -35,11 +35,11 @@ from quorate.orchestrator.storage.run_folder import FOLDER, REPORT
 from quorate.reports import site_runs
 from quorate.schemas.decisions import Started
 from quorate.schemas.errors import Refused
-from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import Event, OpenTask
 from quorate.schemas.site_records import ApprovalRequest
+from quorate.schemas.waiting import Trouble
 from quorate.schemas.withdrawals import state_line
 from quorate.workers.execution.failures import task_failure
 from quorate.workers.governance import run_states

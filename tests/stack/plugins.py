@@ -10,7 +10,8 @@ from typing import Any
 import torch
 
 from quorate.compute.tensors import Tensors
-from quorate.data.images import Images, read_folder
+from quorate.data.images import Images
+from quorate.data.reading.loader import read_folder
 from quorate.infra import activity
 from quorate.infra.plugins import load
 from quorate.learning.method import Client, Merged, Update

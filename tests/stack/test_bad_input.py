@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 import redis
 
-from quorate.infra.celery_app import KEYS, TASK, make_app
+from quorate.infra.celery_app import TASK, make_app
 from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.local.local_servers import S3, Redis, start_redis
-from quorate.infra.queues.bus import POOL
+from quorate.infra.queues.bus import KEYS, POOL
 from quorate.infra.runtime import connect, connect_blobs
 from quorate.infra.state_store.redis_state import key
 from quorate.orchestrator import run as runs

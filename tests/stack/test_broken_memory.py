@@ -5,7 +5,7 @@ import json
 import pytest
 import redis
 
-from quorate.infra.celery_app import KEYS
+from quorate.infra.queues.bus import KEYS
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.decisions import Sent
 from tests.stack.field import Field, stage, undisturbed

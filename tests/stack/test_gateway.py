@@ -41,9 +41,9 @@ from quorate.orchestrator.service.spool import FOLDER, Spool
 from quorate.schemas.base import canonical
 from quorate.schemas.causes import Stop
 from quorate.schemas.errors import StoreUnavailable
-from quorate.schemas.events import KEY_HOLDER
 from quorate.schemas.experiment import Setting
 from quorate.schemas.site_terms import SiteTerms
+from quorate.schemas.waiting import KEY_HOLDER
 from quorate.workers.execution.site import machine_digest, site_secret
 from tests.stack.processes import Process, sessions
 from tests.stack.public_coordinator import Coordinator, ready

@@ -9,8 +9,9 @@ from quorate.orchestrator.engine.core.site import Site
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy
 from quorate.schemas.decisions import Asked, Closed, DecisionHeader, Expired, Retried, Sent, Started
-from quorate.schemas.experiment import Experiment, Rounds
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL, BlobRef
+from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import Commit
 
 BLOB = BlobRef(key="blob", sha256="0" * 64, size=1)

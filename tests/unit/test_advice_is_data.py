@@ -30,7 +30,6 @@ STORED = (
     "workers.governance.gate",
     "workers.governance.refusals",
     # Texts of earlier releases
-    "compat",
 )
 """Modules and packages whose text is stored or sent. It has no values then, so `HostCommands` searches it."""
 

@@ -31,11 +31,8 @@ ORDER = (
 )  # fmt: skip
 """The layers. A package may import itself and what stands left of it."""
 
-BESIDE = {
-    "__init__", "__main__", "plugin", "compat", "old_folders", "old_modules", "old_names", "old_paths",
-    "other_packages",
-}  # fmt: skip
-"""What is in no layer: the entry points, and what keeps released names working."""
+BESIDE = {"__init__", "__main__", "plugin"}
+"""The entry points, which are in no layer."""
 
 FROM_WORKERS = {
     "engine.effects.inbox": {"execution.site"},
@@ -127,7 +124,7 @@ def _imports(source: str) -> Iterator[tuple[str, bool]]:
 def leftwards(module: str, source: str) -> list[str]:
     """Imports of a package further to the right or of what lies above all, and relative ones, which hide their aim."""
     own = ORDER.index(module.partition(".")[0])
-    above = {*ORDER[own + 1 :], "compat", "plugin"}
+    above = {*ORDER[own + 1 :], "plugin"}
     names = {name for name, _ in _imports(source)}
     found = [n for n in sorted(names) if n.startswith(".") or n.split(".")[0] in above]
     return found + [name for name in _of_the_api(source) if name != "__version__"]

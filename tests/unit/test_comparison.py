@@ -12,9 +12,9 @@ from quorate.orchestrator.outcome.confidence_intervals import mean_interval
 from quorate.reports.comparison import compare, round_mode
 from quorate.reports.comparison_text import print_comparison
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Rounds
 from quorate.schemas.from_events._image_sets import digests
 from quorate.schemas.from_events.comparison import Comparison, Estimate
+from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import Event
 from quorate.schemas.splits import SplitRecord
 from tests.support.toys import experiment

@@ -13,7 +13,7 @@ SERVICES = yaml.safe_load((Path(__file__).parents[2] / "compose.yaml").read_text
 
 @pytest.fixture
 def volumes(tmp_path: Path) -> Path:
-    for name in ("redis", "s3", "flower", "grafana", "copies", "bin"):
+    for name in ("redis", "s3", "flower", "grafana", "bin"):
         (tmp_path / name).mkdir()
     (tmp_path / "bin/python").symlink_to(sys.executable)
     program = f'#!/bin/sh\nprintf %s "$FLOWER_BASIC_AUTH" >"{tmp_path}/login"\n'
@@ -25,7 +25,7 @@ def volumes(tmp_path: Path) -> Path:
 def start(volumes: Path, **variables: str) -> str:
     """The log of one start."""
     script = "".join(SERVICES[name]["command"][-1] for name in ("secrets", "flower"))
-    script = script.replace("$$", "$").replace("/secrets/", f"{volumes}/").replace("/copies", f"{volumes}/copies")
+    script = script.replace("$$", "$").replace("/secrets/", f"{volumes}/")
     env = {"PATH": f"{volumes / 'bin'}:{os.defpath}", **variables}
     return subprocess.run(["sh", "-c", script], env=env, capture_output=True, text=True, check=True).stdout
 

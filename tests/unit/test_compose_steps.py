@@ -22,7 +22,7 @@ from quorate.infra.sites.gateway import _lookup
 from quorate.infra.terminal.formatting import echo
 from quorate.infra.terminal.host_commands import HostCommands
 from quorate.orchestrator.experiment.starting_model import split_warnings
-from quorate.orchestrator.service.follower import obstacle
+from quorate.orchestrator.service.overview import obstacle
 from quorate.orchestrator.service.spool import Ending, Spool, Submission
 from quorate.orchestrator.service.supervisor import Supervisor
 from quorate.schemas.advice import TERMINAL

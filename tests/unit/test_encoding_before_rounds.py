@@ -6,8 +6,6 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.compat.functions import encode_images
-from quorate.infra.clock import VirtualClock
 from quorate.learning.method import Method
 from quorate.orchestrator.engine.effects.encoding import IMAGES_PER_TASK, MOST_PUBLIC, TASKS, Batches
 from quorate.schemas.messages import Description, Manifest, Split
@@ -18,6 +16,12 @@ from tests.support.worker_bench import Bench
 
 def with_images(site: str | None, images: int) -> Description:
     return Description.model_construct(site=site, clients={"owner": Split(train=images)}, held_out={})
+
+
+def encode_images(descriptions, ask, **what):
+    batches = Batches(descriptions, **what)
+    while batches.allowance:
+        batches.take(ask(batches.next_tasks(0.0)))
 
 
 def test_a_site_is_asked_while_it_makes_progress_that_its_images_explain() -> None:
@@ -32,7 +36,7 @@ def test_a_site_is_asked_while_it_makes_progress_that_its_images_explain() -> No
         return {task.task_id: answer(str(task.site)) for task in tasks if task.site != "silent"}
 
     images = TASKS * IMAGES_PER_TASK
-    encode_images([with_images(site, images) for site in left], ask, VirtualClock())
+    encode_images([with_images(site, images) for site in left], ask)
     assert asked == {"working": 3, "endless": images, "old": 1, "silent": 1}
 
 
@@ -72,5 +76,5 @@ def test_the_pool_is_asked_for_public_images_and_each_image_counts_again_for_its
         return {task.task_id: Manifest.model_construct(encodes=1 if task.site else MOST_PUBLIC // 4) for task in tasks}
 
     images = TASKS * IMAGES_PER_TASK
-    encode_images([with_images("endless", images)], ask, VirtualClock(), has_captions=True, has_public=True)
+    encode_images([with_images("endless", images)], ask, has_captions=True, has_public=True)
     assert asked == {"endless": 2 * images, None: 4}

@@ -12,7 +12,8 @@ from PIL import Image
 from structlog.testing import capture_logs
 
 from quorate.data.image_contents import short_hash
-from quorate.data.images import Images, Indices, read_folder
+from quorate.data.images import Images, Indices
+from quorate.data.reading.loader import read_folder
 from quorate.data.splitting.owners import Owners, owners_of, read_images, read_owners
 from quorate.data.splitting.run_split import SiteRecords, Splitter
 from quorate.data.splitting.train_test_overlap import find_overlap

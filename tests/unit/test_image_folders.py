@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
-from quorate.data.images import read_folder
 from quorate.data.reading.class_folders import part_named
+from quorate.data.reading.loader import read_folder
 from quorate.data.splitting.owners import Owners, read_owners
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError

@@ -8,7 +8,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from PIL import Image
 
-from quorate.data.images import NO_DOMAIN, read_folder
+from quorate.data.images import NO_DOMAIN
+from quorate.data.reading.loader import read_folder
 from quorate.data.splitting.owners import Owners, read_owners
 from quorate.infra.plugins import load
 from quorate.pixels.decoding import MAX_FILE_SIZE

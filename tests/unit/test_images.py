@@ -15,7 +15,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from PIL import Image
 
-from quorate.data.images import read_folder
+from quorate.data.reading.loader import read_folder
 from quorate.pixels.decoding import MAX_FILE_SIZE, MAX_HEADER_READS, MAX_HEADER_SIZE, MAX_READS
 from quorate.pixels.image_files import decode, read
 from quorate.schemas.errors import DataError

@@ -19,7 +19,7 @@ from quorate.schemas.errors import BlobCorrupt, BlobMissing, ConfigError, GrantR
 from quorate.schemas.messages import BlobRef, Ref, Task, TaskReference, read_message
 from quorate.schemas.run_records import Event, OpenTask
 from quorate.workers.execution.blob_client import BlobClient
-from quorate.workers.execution.worker import fetch_task
+from quorate.workers.execution.task_inputs import fetch_task
 from tests.support.crashes import facts
 from tests.support.embedded import run, runtime
 from tests.support.small_runs import QUORUM, SLOW, small

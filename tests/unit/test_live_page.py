@@ -15,9 +15,9 @@ from quorate.infra.sites.status import SiteStatus
 from quorate.orchestrator.service.spool import Spool, Submission
 from quorate.orchestrator.storage import keys
 from quorate.reports.timeline import without_delayed
-from quorate.schemas.events import Trouble, WaitingEvent
 from quorate.schemas.from_events.timeline import LateUpdate, MissingUpdate, Resending, RunTimeline, TimelineRound
 from quorate.schemas.from_events.version_scores import VersionScores
+from quorate.schemas.waiting import Trouble, WaitingEvent
 from quorate.status import grid, snapshot
 from quorate.status.curve import POINTS, curve_of
 from quorate.status.grid import grid_of

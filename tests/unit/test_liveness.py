@@ -11,8 +11,8 @@ from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.engine.effects.liveness import LOST_AFTER, SETTLE_S, LivenessMonitor
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
-from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import Manifest
+from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import OpenTask
 from tests.support.states import (
     applied,

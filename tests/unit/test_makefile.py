@@ -47,10 +47,18 @@ def test_a_new_choice_of_torch_changes_a_finished_install(tmp_path: Path, words:
     assert "install_torch.py" not in commands(tmp_path, *words.split()) + commands(tmp_path, "demo")
 
 
-@pytest.mark.parametrize("file", [".torch-build", ".torch-index"], ids=["now", "0.10"])
-def test_the_choice_of_torch_is_remembered(tmp_path: Path, file: str) -> None:
-    (tmp_path / file).write_text("file:cpu\n")
+def test_the_choice_of_torch_is_remembered(tmp_path: Path) -> None:
+    (tmp_path / ".torch-build").write_text("file:cpu\n")
     assert 'install_torch.py "file:cpu"' in commands(tmp_path, "demo")
+
+
+def test_make_install_removes_the_old_import_hook_first(tmp_path: Path) -> None:
+    hook = tmp_path / "lib/python3.11/site-packages/quorate_old_paths.pth"
+    hook.parent.mkdir(parents=True)
+    hook.touch()
+    first = next(line for line in commands(tmp_path, "install").splitlines() if not line.startswith("#"))
+    subprocess.run(first, shell=True, check=True)
+    assert not hook.exists()
 
 
 def test_make_servers_answers_even_if_nothing_is_missing(tmp_path: Path) -> None:

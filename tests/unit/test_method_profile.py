@@ -106,10 +106,8 @@ def test_a_wrong_name_or_file_has_an_empty_profile(name, outside):
     assert profile_of(name) == MethodProfile()
 
 
-@pytest.mark.filterwarnings("ignore:.* is now quorate:DeprecationWarning")
-@pytest.mark.parametrize("package", [PACKAGE, "quorate.workers.methods", "workers.methods"])
-def test_a_bundled_method_that_is_named_by_its_class_keeps_the_plain_defaults(package):
-    name = f"{package}.lora:FederatedLora"
+def test_a_bundled_method_that_is_named_by_its_class_keeps_the_plain_defaults():
+    name = f"{PACKAGE}.lora:FederatedLora"
     assert load_method(Experiment(name="r", sites=["a"], method={"name": name})).traits.probes
     assert profile_of(name) == MethodProfile()
 

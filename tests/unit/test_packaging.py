@@ -44,9 +44,9 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[zipfile.ZipFile]
         yield archive
 
 
-def test_the_wheel_takes_one_name_beside_other_packages(wheel: zipfile.ZipFile) -> None:
+def test_the_wheel_takes_one_name_and_has_no_hook_for_other_programs(wheel: zipfile.ZipFile) -> None:
     top = {name.partition("/")[0] for name in wheel.namelist()}
-    (metadata,) = top - {"quorate", "quorate_old_paths.pth"}
+    (metadata,) = top - {"quorate"}
     assert metadata.startswith("quorate_clip-") and metadata.endswith(".dist-info")
 
 
@@ -94,12 +94,6 @@ def test_the_bundled_weights_and_pictures_stay_small(wheel: zipfile.ZipFile) -> 
     assert 0 < sum(file.compress_size for file in bundled) < 12_500_000
 
 
-def test_python_starts_quietly_after_an_editable_checkout_was_moved(wheel: zipfile.ZipFile, tmp_path: Path) -> None:
-    wheel.extract("quorate_old_paths.pth", tmp_path)
-    start = [sys.executable, "-I", "-S", "-c", "import site; site.addsitedir('.')"]
-    assert subprocess.run(start, cwd=tmp_path, capture_output=True, check=True).stderr == b""
-
-
 PROJECT = """
 import gc, site, sys
 gc.disable()  # collections would slow the imports down
@@ -107,9 +101,7 @@ site.addsitedir(sys.argv[1])  # reads .pth files, as for an environment
 import schemas, infra
 from quorate.orchestrator.experiment import shipped
 from quorate.cli import app
-from workers.method import Method
-from quorate.workers import method
-assert (schemas.OWNER, infra.OWNER) == ("me", "me") and Method is method.Method
+assert (schemas.OWNER, infra.OWNER) == ("me", "me")
 assert app.__file__.startswith(sys.argv[1])
 """
 

@@ -16,7 +16,7 @@ from quorate.orchestrator.simulation.latencies.trace import Trace
 from quorate.orchestrator.simulation.presences.sessions import Sessions
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Rounds
+from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import OpenTask
 from tests.support.toys import experiment
 

@@ -23,8 +23,8 @@ from quorate.orchestrator.engine.core.round_rule import (
     needed,
     quorum_at,
 )
-from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import ALL
+from quorate.schemas.rounds import Rounds
 
 SLOW = (HealthCheck.too_slow, HealthCheck.filter_too_much)
 """A busy machine is no fault of the code."""

@@ -14,8 +14,8 @@ from quorate.orchestrator.engine.core.groups import Roster
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.schemas.decisions import Closed, Resent
 from quorate.schemas.errors import AggregationError
-from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description, Manifest, Rejected, Split
+from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import Commit, LedgerEntry, OpenTask, Round
 from tests.support.states import (
     applied,

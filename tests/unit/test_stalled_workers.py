@@ -15,8 +15,8 @@ from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.schemas.activity import Activity
 from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Offline, Postponed, Resent
-from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import TaskFailure, attempt_id
+from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import OpenTask
 from quorate.schemas.withdrawals import SentTask
 from tests.support.four_sites import joint

@@ -10,9 +10,10 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.straggler_policy import Reason, about_slow_sites
 from quorate.reports.short_report import waiting_for
 from quorate.schemas.decisions import Invited, Offline
-from quorate.schemas.events import WaitingEvent, first
+from quorate.schemas.events import first
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description, Split
 from quorate.schemas.run_records import OpenTask, Round
+from quorate.schemas.waiting import WaitingEvent
 from tests.support.four_sites import FOUR, joint
 from tests.support.states import (
     applied,

@@ -75,12 +75,11 @@ def test_accuracy_is_of_the_last_version_and_its_mean_and_worst_are_of_training_
 
 
 def test_the_last_lines_of_a_run_say_whether_training_has_helped() -> None:
-    assert plain_text.closing_lines(_report()).splitlines() == [
+    assert list(plain_text._findings(_report())) == [
         "accuracy from zero-shot to version 2: mean 45.0 to 70.0 %, worst owner 40.0 to 60.0 %, "
         "held out sketch 30.0 to 35.0 %",
-        "next: quorate predict r IMAGES, or quorate report r --html",
     ]
-    assert len(plain_text.closing_lines(_report(without=("evaluated",))).splitlines()) == 1
+    assert not list(plain_text._findings(_report(without=("evaluated",))))
 
 
 def test_who_did_not_answer_the_evaluation_is_listed_with_null_and_does_not_count_in_the_mean() -> None:

@@ -37,7 +37,7 @@ def test_it_is_off_before_the_first_module_of_a_package_is_loaded(package):
 def test_a_users_choice_and_other_programs_of_the_environment_are_left_alone():
     found = variables_after("import quorate.workers", ORT_DISABLE_TELEMETRY="0", HF_HUB_DISABLE_TELEMETRY="")
     assert found == EXPECTED | {"ORT_DISABLE_TELEMETRY": "0"}
-    assert variables_after("import quorate.old_paths") == {}
+    assert variables_after("import quorate") == {}
 
 
 def test_the_program_of_an_export_turns_it_off_before_it_loads_open_clip():

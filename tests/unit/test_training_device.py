@@ -75,7 +75,6 @@ def numberless(monkeypatch: pytest.MonkeyPatch) -> None:
         ("cuda", {"name": "tests.releases.program:Plain"}, 1, CUDA),
     ],
 )
-@pytest.mark.filterwarnings("ignore:.* is now quorate:DeprecationWarning")
 def test_clients_train_on_a_gpu_where_it_pays(
     wanted: str, method: dict[str, object], parameters: int, expected: torch.device
 ) -> None:

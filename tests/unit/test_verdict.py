@@ -164,7 +164,7 @@ def test_a_site_that_comes_late_or_leaves_early_invents_no_gain():
         make_event("evaluated", 1, 0, name, accuracy=a, zero_shot=a) for name, a in (("ann", 0.5), ("bob", 0.1))
     )
     for found in (report(ann, ann={"accuracy": 0.5}, bob={"accuracy": 1.0}), report(ann, bob, ann={"accuracy": 0.5})):
-        assert "mean 50.0 to 50.0 %, worst owner 50.0 to 50.0 %" in plain_text.closing_lines(found)
+        assert "mean 50.0 to 50.0 %, worst owner 50.0 to 50.0 %" in "\n".join(plain_text._findings(found))
 
 
 @pytest.mark.parametrize(("score", "best"), [("accuracy", 0), ("balanced_accuracy", 1), ("f1", 1)])

@@ -45,7 +45,6 @@ from quorate.learning.privacy.units import training_groups, training_hash
 from quorate.learning.privacy.wide import has_wide_numbers
 from quorate.learning.training import one_thread
 from quorate.learning.update_stack import Row, read_labels, write_stack
-from quorate.old_paths import keep_released_names
 from quorate.schemas.base import derive
 from quorate.schemas.errors import ConfigError, DataError, GrantRefused, Refused
 from quorate.schemas.messages import ClientResult, ClientSlot, Portion
@@ -375,6 +374,3 @@ class ClientTask(TaskInputs):
     def _evaluator(self) -> Evaluator:
         """Not cached: a cycle of references would keep the tensors in memory after the task."""
         return Evaluator(self, self.on_scores, self._noisy_counts)
-
-
-keep_released_names(__name__)

@@ -75,9 +75,7 @@ from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.site_capacity import check_capacity
 from quorate.workers.execution.site_result import is_delivery, keep_delivered, keep_early_result, keep_result
-from quorate.workers.execution.task_inputs import MAX_DOCUMENT as MAX_DOCUMENT  # noqa: PLC0414  a released name
-from quorate.workers.execution.task_inputs import client_models
-from quorate.workers.execution.task_inputs import fetch_task as fetch_task  # noqa: PLC0414
+from quorate.workers.execution.task_inputs import client_models, fetch_task
 from quorate.workers.execution.withdrawal import Withdrawal
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.run_states import is_running

@@ -14,7 +14,6 @@ from quorate.learning.privacy import clipping, fixed_point, last_bits, masks, no
 from quorate.learning.privacy.packing import Packer
 from quorate.learning.privacy.share import Share
 from quorate.learning.privacy.wide import WideScale, is_wide
-from quorate.old_paths import keep_released_names
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.experiment import Experiment
@@ -210,6 +209,3 @@ def max_value(experiment: Experiment, noise_multiplier: float) -> float:
     if experiment.secure_aggregation and not experiment.privacy:
         return experiment.secure_aggregation.max_value
     return 1 + noise.MAX_SIGMAS * (client_noise(experiment, noise_multiplier) or noise_multiplier / 500)
-
-
-keep_released_names(__name__)

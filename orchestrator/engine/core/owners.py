@@ -13,9 +13,9 @@ from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.experiment.label_rules import exposed_labels
 from quorate.schemas.decisions import Closed
 from quorate.schemas.errors import AggregationError
-from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import ALL
 from quorate.schemas.privacy import MAX_SUMMANDS
+from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import Accepted, OpenTask
 
 # --- what the modes demand

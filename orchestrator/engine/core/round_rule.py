@@ -7,7 +7,7 @@ the mean staleness approaches (in_flight - 1) / quorum.
 from dataclasses import dataclass
 from math import inf
 
-from quorate.schemas.experiment import Rounds
+from quorate.schemas.rounds import Rounds
 
 
 @dataclass(frozen=True)

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import Literal
 
-from quorate.schemas.events import Trouble
+from quorate.schemas.waiting import Trouble
 
 StatusName = Literal["invited", "encoding", "ready", "silent", "gone", "refused"]
 

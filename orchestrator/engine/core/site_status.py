@@ -15,11 +15,11 @@ from quorate.orchestrator.engine.core.site import Signs, Status, StatusName
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.engine.core.stragglers import may_keep_encoding
 from quorate.schemas.causes import Cause
-from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import START_S, WEEK_S, Experiment
 from quorate.schemas.messages import STARTING
 from quorate.schemas.rounds import LONGEST_TASK_S
 from quorate.schemas.run_records import OpenTask
+from quorate.schemas.waiting import Trouble
 
 POLL_S = 1.0
 """Seconds between two looks at the claims."""

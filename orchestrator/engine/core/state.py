@@ -20,8 +20,8 @@ from quorate.orchestrator.engine.core.rules import Rules
 from quorate.orchestrator.engine.core.site import Signs, Site, Status, StatusName
 from quorate.schemas.activity import Activity
 from quorate.schemas.causes import Cause, Stop
-from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import ALL, VISITORS, BlobRef, Description, Manifest, TaskFailure
+from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import (
     Accepted,
     Commit,

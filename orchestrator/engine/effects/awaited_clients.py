@@ -22,9 +22,9 @@ from quorate.orchestrator.experiment.preflight import needs_all_sites
 from quorate.orchestrator.privacy.key_holder_client import waits_announced_to
 from quorate.schemas.activity import Activity
 from quorate.schemas.causes import Cause, Stop
-from quorate.schemas.events import KEY_HOLDER, Trouble, held_versions, way_out
+from quorate.schemas.events import held_versions
 from quorate.schemas.run_records import Event, OpenTask
-from quorate.schemas.waiting import COORDINATOR, way_out_of_objection
+from quorate.schemas.waiting import COORDINATOR, KEY_HOLDER, Trouble, way_out, way_out_of_objection
 
 NAMED = 8
 """Most clients that are named."""

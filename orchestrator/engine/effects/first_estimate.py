@@ -2,9 +2,10 @@
 
 from collections.abc import Iterable
 
+from quorate.learning.footprint import works_on_features
 from quorate.learning.method import State
 from quorate.orchestrator.experiment.capacity import too_large_to_unmask
-from quorate.orchestrator.experiment.estimate import Shapes, estimate, tower_at_sites, works_on_features
+from quorate.orchestrator.experiment.estimate import Shapes, estimate, tower_at_sites
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.messages import Description
 

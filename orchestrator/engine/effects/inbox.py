@@ -23,9 +23,9 @@ from quorate.orchestrator.storage.outages import rule_out_outage
 from quorate.schemas.causes import Cause, classify
 from quorate.schemas.decisions import Closed, Decision, Started, read_entry
 from quorate.schemas.errors import Cancelled
-from quorate.schemas.events import KEY_HOLDER
 from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import OpenTask
+from quorate.schemas.waiting import KEY_HOLDER
 from quorate.workers.execution.site import CLAIM_S
 
 

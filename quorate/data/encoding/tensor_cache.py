@@ -18,8 +18,6 @@ from typing import BinaryIO
 import structlog
 import torch
 
-from quorate.old_paths import keep_released_names
-
 MAX_BYTES = 4 * 2**30
 """Size of the file at most: 28,000 decoded images of 224 pixels, or 7,100 outputs of a ViT-B/16."""
 
@@ -86,6 +84,3 @@ def cache_of(folder: Path | None, experiment: str) -> TensorCache:
 @lru_cache(maxsize=1)
 def _latest(folder: Path | None, *_: object) -> TensorCache:
     return TensorCache(folder)
-
-
-keep_released_names(__name__)

@@ -12,7 +12,6 @@ from quorate.discovery.show.private_run import PrivateRun
 from quorate.discovery.show.public_folder import public_text
 from quorate.infra.formats.yaml_files import Document
 from quorate.models._recommended import SIGLIP
-from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM
 from quorate.orchestrator.experiment.capacity import too_large_to_unmask
 from quorate.orchestrator.experiment.estimate import SIGLIP_TOWER, Shapes, Tower
@@ -105,6 +104,3 @@ def _fits_key_holder(experiment: Experiment, classes: int) -> bool:
     planned = plan(experiment.with_all_labels(False))
     tower = SIGLIP_TOWER if planned.backbone.is_slow else Tower.of(planned)
     return not too_large_to_unmask(planned, Shapes.for_classes(planned, classes, tower), "site:")
-
-
-keep_released_names(__name__)

@@ -36,7 +36,6 @@ from quorate.infra.formats.yaml_files import Document
 from quorate.infra.plugins import load
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.models._recommended import pinned
-from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM, Setup, Size, best_settings
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import Choice
@@ -389,6 +388,3 @@ def backbone_text(backbone: str) -> str:
         return f"{{name: open_clip, params: {{model: {tag[0]}, pretrained: {tag[1]}}}}}"
     name = pinned(backbone)
     return name if re.fullmatch(r"[\w./@-]+", name) else json.dumps(name)
-
-
-keep_released_names(__name__)

@@ -13,8 +13,7 @@ from dataclasses import dataclass
 
 import torch
 
-from quorate.learning.active.archive import NO_LABEL as NO_LABEL  # noqa: PLC0414
-from quorate.learning.active.archive import Archive as Archive  # noqa: PLC0414
+from quorate.learning.active.archive import Archive
 from quorate.learning.active.points import BLOCK
 from quorate.learning.active.variety import Shown, ranks_within
 

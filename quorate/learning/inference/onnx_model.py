@@ -21,7 +21,7 @@ from quorate.data.shapes.things import THINGS
 from quorate.infra.cores import usable_cores
 from quorate.learning.inference.classifier import Classifier
 from quorate.models import _export
-from quorate.models._weights import one_line
+from quorate.models._model_files import one_line
 from quorate.schemas.errors import ConfigError
 
 LIBRARIES = ("onnx", "onnxscript", "onnxruntime")

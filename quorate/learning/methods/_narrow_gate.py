@@ -32,7 +32,7 @@ from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
 from quorate.learning.standardised import precise_moments, variance_of
 from quorate.learning.training import Recipe, fit, one_thread
-from quorate.learning.unit_length import unit_parts as unit_parts  # noqa: PLC0414  a benchmark takes it from here
+from quorate.learning.unit_length import unit_parts
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
 from quorate.schemas.splits import FOLDS

@@ -27,17 +27,12 @@ from torch import nn
 from torch.nn import functional
 
 from quorate.compute.tensors import Tensors
-from quorate.data.encoding.half_features import CHUNK, embedding, in_chunks  # noqa: F401  earlier releases had CHUNK here
+from quorate.data.encoding.half_features import embedding, in_chunks
 from quorate.learning.inference._familiar import first_outline, outline
 from quorate.learning.linear import admm, class_means, losses, moments, stand_ins
-from quorate.learning.linear.admm import (  # noqa: F401  earlier releases had them all here
-    BIAS_PENALTY,
-    MIN_VARIANCE,
+from quorate.learning.linear.admm import (
     PRODUCTS,
-    RELAXATION,
-    ROUNDING,
     SCORES,
-    TARGETS,
     Penalty,
 )
 from quorate.learning.linear.candidates import (
@@ -49,9 +44,8 @@ from quorate.learning.linear.candidates import (
     with_head,
 )
 from quorate.learning.linear.folds import CHOICES, MODELS, NO_FOLD, VALIDATION, models_without
-from quorate.learning.linear.losses import NEWTON_STEPS, proximal_logits  # noqa: F401  earlier releases had them here
 from quorate.learning.linear.model_tensors import CLASS_WEIGHTS, NONE, Chosen, ModelTensors
-from quorate.learning.linear.moments import COUNTS, GRAM, SKETCH  # noqa: F401  earlier releases had SKETCH here
+from quorate.learning.linear.moments import COUNTS, GRAM
 from quorate.learning.method import INNER, SOLVER, Client, Examples, Method, State, Traits, Update, added
 from quorate.learning.setting import Setting
 from quorate.learning.training import accuracy

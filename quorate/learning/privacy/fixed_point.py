@@ -4,8 +4,6 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from quorate.compute.tensors import flatten, unflatten  # noqa: F401  earlier releases had them here
-
 Words = NDArray[np.int32]
 
 LEVELS = 2**20

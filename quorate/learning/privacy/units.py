@@ -9,7 +9,6 @@ import torch
 
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.schemas.base import canonical, digest
-from quorate.schemas.disclosure import without_scores as without_scores  # noqa: PLC0414  a released name
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, SiteData
 

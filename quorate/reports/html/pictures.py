@@ -17,7 +17,6 @@ from quorate.data.splitting.run_split import Splitter, as_in_0_3
 from quorate.data.splitting.split_records import require_known
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.plugins import plugin_class
-from quorate.old_paths import keep_released_names
 from quorate.orchestrator.storage.places import DATA, at_places_of, guesses, places_of
 from quorate.orchestrator.storage.run_folder import project_of, read_split
 from quorate.pixels.decoding import FORMAT_NAMES, decode, find_images
@@ -191,6 +190,3 @@ def _thumbnail_or_none(path: Path, side: int = SIDE) -> str | None:
         return _thumbnail(path, side)
     except (OSError, ValueError):
         return None
-
-
-keep_released_names(__name__)

@@ -27,7 +27,7 @@ from quorate.data.shapes.things import THINGS
 from quorate.learning.inference.classifier import Classifier
 from quorate.learning.inference.onnx_model import TOLERANCE
 from quorate.models import _export
-from quorate.models._weights import one_line
+from quorate.models._model_files import one_line
 from quorate.schemas.errors import ConfigError
 from quorate.use.description import CONFIG
 from quorate.use.export import tuned_files

@@ -34,14 +34,8 @@ from quorate.schemas.scores.class_scores import ranking_scores
 from quorate.schemas.scores.ranking import OwnerRanking
 from quorate.use.description import Description
 from quorate.use.export import _card_limits, _card_privacy
-from quorate.use.export._card_privacy import (  # noqa: F401 - earlier releases had these names here
-    BEFORE_0_4,
-    MASKED,
-    PER_UNIT,
-    SCORES_EXACT,
+from quorate.use.export._card_privacy import (
     SCORES_KEPT,
-    SEVERAL,
-    SHARES,
 )
 from quorate.use.export._markdown import code, table, text
 

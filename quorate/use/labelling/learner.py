@@ -10,7 +10,8 @@ import torch
 from quorate.data.encoding.features import or_error
 from quorate.data.images import Indices
 from quorate.data.path_list import PathList
-from quorate.learning.active.choice import MOST_SCORED, NO_LABEL, Archive, next_images
+from quorate.learning.active.archive import NO_LABEL, Archive
+from quorate.learning.active.choice import MOST_SCORED, next_images
 from quorate.pixels import image_files
 from quorate.schemas.errors import DataError
 from quorate.schemas.scores._scored import Estimate

@@ -11,9 +11,9 @@ from quorate.orchestrator.engine.core.facts import JournalEntry, entry
 from quorate.orchestrator.engine.core.state import Phase, RunState
 from quorate.schemas.causes import Cause, classify
 from quorate.schemas.decisions import Invited, Joined, Offline, Paused
-from quorate.schemas.events import Trouble
 from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import OpenTask
+from quorate.schemas.waiting import Trouble
 
 # --- signs of life
 

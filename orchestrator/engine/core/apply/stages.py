@@ -9,9 +9,9 @@ from quorate.orchestrator.engine.core.apply import records
 from quorate.orchestrator.engine.core.facts import JournalEntry, entry
 from quorate.orchestrator.engine.core.start import after_pause_s, sites_without_answer, start_of
 from quorate.orchestrator.engine.core.state import Pause, RunState
-from quorate.schemas.events import Trouble
 from quorate.schemas.messages import Description, Manifest
 from quorate.schemas.run_records import OpenTask
+from quorate.schemas.waiting import Trouble
 
 
 def begin(state: RunState, begun: facts.StageBegun) -> None:

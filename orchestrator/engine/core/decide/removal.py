@@ -10,7 +10,7 @@ from quorate.orchestrator.engine.core.actions import Actions, Fail, Wait, WaitCa
 from quorate.orchestrator.engine.core.decide import course
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.schemas.causes import Stop
-from quorate.schemas.events import KEY_HOLDER
+from quorate.schemas.waiting import KEY_HOLDER
 
 
 def in_rounds(state: RunState, wait: Wait, now: float) -> Actions:

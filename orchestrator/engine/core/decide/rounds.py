@@ -10,7 +10,7 @@ from quorate.orchestrator.engine.core.round_rule import Progress
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.schemas.causes import Stop
 from quorate.schemas.decisions import Closed, Retried
-from quorate.schemas.experiment import Rounds
+from quorate.schemas.rounds import Rounds
 
 
 def take_turn(state: RunState, now: float) -> Actions | Wait:
