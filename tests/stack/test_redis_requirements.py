@@ -15,10 +15,12 @@ from quorate.infra.access.permissions import user_name
 from quorate.infra.clock import WallClock
 from quorate.infra.local.child_process import start
 from quorate.infra.local.free_ports import free_port
+from quorate.infra.network.redis_urls import sentinels_of
 from quorate.infra.runtime import connect
 from quorate.infra.settings import Settings
 from quorate.infra.sites.address import HostPort
 from quorate.infra.sites.gateway import Gateway, moving_target
+from quorate.infra.state_store.redis_sentinel import primary_of
 from quorate.infra.state_store.redis_state import RedisState, key
 from quorate.infra.state_store.redis_stream import RedisStream
 from quorate.infra.state_store.stream import position
@@ -125,8 +127,7 @@ def test_a_site_is_not_added_with_sentinels_that_it_cannot_ask(servers: dict[str
     assert refused.returncode == 2 and "quorate gateway" in refused.stderr and not list(tmp_path.rglob("east*"))
 
 
-@pytest.mark.parametrize("command", ["replicas", "slaves"])
-def test_the_recommended_user_of_sentinel_can_connect_and_remove_a_site(tmp_path: Path, command: str) -> None:
+def test_the_recommended_user_of_sentinel_can_connect_and_remove_a_site(tmp_path: Path) -> None:
     def typed(url: str, *words: str) -> None:
         env = {"QUORATE_BUS": url, "QUORATE_STATE": url, "QUORATE_REDIS_PASSWORD": PASSWORD, "QUORATE_KEYS": "keys"}
         done = run([*CLI, *words], cwd=tmp_path, env=os.environ | env)
@@ -138,7 +139,7 @@ def test_the_recommended_user_of_sentinel_can_connect_and_remove_a_site(tmp_path
     with ExitStack() as cleanup:
         watched = Watched(tmp_path)
         cleanup.callback(watched.stop)
-        watched.sentinel.client.execute_command(*SENTINEL_USER.replace("|replicas", f"|{command}").split())
+        watched.sentinel.client.execute_command(*SENTINEL_USER.split())
         url = f"{watched.url}?sentinel_username=client&sentinel_password=own"
         runtime = connect(Settings(blobs=f"file:{tmp_path}", bus=url, state=url, redis_password=PASSWORD))
         assert runtime.bus.backlog(None) == 0
@@ -147,6 +148,9 @@ def test_the_recommended_user_of_sentinel_can_connect_and_remove_a_site(tmp_path
         assert has_user() == [True, True]
         typed(url, "site", "remove", "east")
         assert has_user() == [False, False]
+        watched.sentinel.client.execute_command("ACL SETUSER client -sentinel|replicas")
+        with pytest.raises(SettingsError, match=r"\+sentinel\|replicas"):
+            primary_of(sentinels_of(url)).replicas()
 
 
 def test_a_start_waits_for_the_primary_and_later_connections_need_no_sentinel(tmp_path: Path) -> None:
