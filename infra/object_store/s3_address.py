@@ -1,6 +1,7 @@
 """Where a bucket is: the one host, path and region for the SDK's requests and for our own signatures.
 
-An address is used as it is written, so that it is the host that a firewall has to allow. AWS has these exceptions:
+An address is used as it is written, so that it is the host that a firewall has to allow. The SDK would put the bucket
+in front of the host, even of a load balancer such as `s3-own.elb.REGION.amazonaws.com`. AWS has these exceptions:
 
 - The general address serves only us-east-1, and newer regions lack the form `s3-REGION`. Both become `s3.REGION`.
 - A FIPS address gets the bucket in the host name, as from AWS's own SDK.

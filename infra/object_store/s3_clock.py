@@ -1,7 +1,7 @@
 """Signs requests by the clock of the S3, because the store checks signatures against its own time.
 
 Each reply contains that time. Between replies the monotonic clock counts on, so changes of the wall clock do not
-matter.
+matter. The SDK signs by the clock of this machine, so a store refuses its requests if that is 20 minutes off.
 """
 
 import contextlib

@@ -1,7 +1,8 @@
 """The keys of the S3, which come from the settings alone, and are read again when their files change.
 
 Files may be replaced one after another, or be empty for a moment. Only the store knows which values belong together, so
-new keys replace the old ones once it has accepted them.
+new keys replace the old ones once it has accepted them. The SDK's providers sign with whatever they have just read, and
+none of them reads a file from `aws sts assume-role`.
 """
 
 import json
@@ -15,6 +16,7 @@ from math import inf
 from typing import Self
 
 from pydantic import AwareDatetime, BaseModel, Field
+from tenacity import Retrying, retry_if_exception_type, stop_after_delay, wait_fixed
 
 from quorate.infra.clock import poll
 from quorate.schemas.errors import SettingsError
@@ -111,10 +113,15 @@ class LiveKeys:
         return poll(lambda: self.renew() != first, within_s, every_s=SETTLE_S / 10)
 
     def _first(self) -> Keys:
-        read, until = self.source.first, time.monotonic() + SETTLE_S
-        while self.source.again and self.source.is_temporary and time.monotonic() < until:
-            with suppress(SettingsError):
-                return read()
-            read = self.source.again
-            time.sleep(SETTLE_S / 10)
-        return read()
+        try:
+            return self.source.first()
+        except SettingsError:
+            if self.source.again is None or not self.source.is_temporary:
+                raise
+        retrying = Retrying(
+            retry=retry_if_exception_type(SettingsError),
+            wait=wait_fixed(SETTLE_S / 10),
+            stop=stop_after_delay(SETTLE_S),
+            reraise=True,
+        )
+        return retrying(self.source.again)
