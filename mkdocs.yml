@@ -31,7 +31,6 @@ nav:
       - reference/outputs.md
       - reference/report-json.md
       - reference/report-ranking.md
-      - reference/releases.md
       - reference/measurements.md
       - reference/how-logistic-works.md
       - reference/architecture.md

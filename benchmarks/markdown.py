@@ -33,17 +33,7 @@ def place(where: Where) -> str:
     return f"_{where.date}, commit {where.commit}, {machine}; load {where.load:g} before; {versions}._"
 
 
-def stamp(where: Where, version: str = "") -> str:
-    """The release and the machine, as the manual names them. version: replaces that of `where`."""
+def stamp(where: Where) -> str:
+    """The machine, as the manual names it."""
     cpu = where.cpu.replace("(R)", "").partition(" Processor")[0]
-    return f"_({version or release(where)}, {cpu}, {counted(where.cores, 'core')})_"
-
-
-def by_commit(where: Where) -> str:
-    """The stamp with the commit in place of the release."""
-    return stamp(where, f"commit {where.commit[:8]}")
-
-
-def release(where: Where) -> str:
-    """The release of Quorate that was measured."""
-    return where.versions.get("quorate-clip") or where.versions["quorate"]
+    return f"_({cpu}, {counted(where.cores, 'core')})_"

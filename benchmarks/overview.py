@@ -1,4 +1,4 @@
-"""docs/benchmarks.md: each main figure once, with the release and machine that it was measured on."""
+"""docs/benchmarks.md: each main figure once, with the machine that it was measured on."""
 
 from collections.abc import Mapping
 from statistics import mean
@@ -6,7 +6,7 @@ from typing import Any
 
 from benchmarks import gpu, hostile, race
 from benchmarks.intervals import SEEDS
-from benchmarks.markdown import by_commit, stamp, table
+from benchmarks.markdown import stamp, table
 from benchmarks.peers import slow_site
 from benchmarks.peers.comparison import QUORATE, summary
 from benchmarks.peers.measurement import Peers
@@ -52,7 +52,7 @@ In the first three rows, four owners only add 1.0 to a model of 2 MiB. S3 is the
 only NVFLARE uses TLS here. Each product had {runs}. {stamp(where)}
 
 In the last row, each owner takes one step with a linear head. These are medians of {simulated}, and the ratio depends
-on the processor. {by_commit(found.simulation.where)}
+on the processor. {stamp(found.simulation.where)}
 """
 
 
@@ -95,7 +95,7 @@ def _gpu(found: gpu.Card) -> str:
     rows = [[rate.what, rate.precision, f"{rate.figure:,.0f} {rate.unit}"] for rate in shown]
     return f"""## On a GPU
 
-These figures are from release {found.version} on one {found.device}, with random weights.
+These figures are from one {found.device}, with random weights.
 `python -m scripts.bench_gpu` measures them in ten minutes.
 
 {table(["what", "precision", "figure"], rows)}"""

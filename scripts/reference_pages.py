@@ -45,8 +45,8 @@ the site itself adds under `plugins`. It may report further training metrics, un
 
 - The conditions are keys of the coordinator's experiment or of the site's policy. The policy wins: `per_class: false`
   withholds the rows that need `evaluate.per_class`, and the row on rare classes.
-- `evaluate.per_class` is on by default, unless the run has `privacy`. With `defaults: "0.39"`, so is
-  `use_all_labels` for small data sets, if the [method allows it](combinations.md).
+- `evaluate.per_class` is on by default, unless the run has `privacy`. So is `use_all_labels` for small data sets, if
+  the [method allows it](combinations.md).
 - Each [method's page](../methods.md) says what its updates hold.
 - The secret key of the digests never leaves the site, so nobody else can test a file against them.
 - A *domain* is a kind of image, often named after a folder. A *private state* is an owner's own tensors, which stay at

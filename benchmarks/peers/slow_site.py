@@ -3,7 +3,7 @@
 from math import inf
 from statistics import median
 
-from benchmarks.markdown import by_commit, stamp, table
+from benchmarks.markdown import stamp, table
 from benchmarks.peers.comparison import Part
 from quorate.infra.terminal.formatting import counted
 from quorate.schemas.base import Frozen
@@ -78,7 +78,7 @@ of four sites, without masks. One site is {found.slower_by:g} times slower.
 {table(_heads(found)[:SHOWN], rows)}
 These are medians of {counted(len(found.of(APPFL)), "run")}, scored on {found.tested} held-out images, so a point is
 about one image. The target is a point below Quorate's lowest final accuracy.
-{by_commit(found.where)}
+{stamp(found.where)}
 
 We tuned APPFL {found.where.versions["appfl"]} for accuracy in the first two seconds, so other settings may be steadier.
 It starts with its features in memory, and stores nothing. Quorate's times include starting the run, reading the

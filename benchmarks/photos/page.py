@@ -44,7 +44,7 @@ def _default(found: Table) -> str:
     return f"""## The default beside pooled data
 
 Each image is tested once, by cross-validation. These are means of {experiments.CONDITION_SEEDS} seeds.
-{markdown.by_commit(found.where)}
+{markdown.stamp(found.where)}
 
 {_table(found, rows)}
 *Local-only* is each owner's own model. *Pooled* is scikit-learn's tuned logistic regression on all owners' features in
@@ -90,7 +90,7 @@ def _inner_blocks(found: Table) -> str:
 
 [Inner blocks](accuracy.md#inner-blocks) added {mean_inner - mean_without:.1f} points on average, and between
 {min(gains):.1f} and {max(gains):.1f} on each of {len(gains)} sets (`--table recommended`).
-{markdown.by_commit(found.where)}
+{markdown.stamp(found.where)}
 """
 
 
@@ -106,7 +106,7 @@ def _siglip2(found: Table, main: Table) -> str:
     return f"""## SigLIP 2
 
 On {len(found.columns)} sets, SigLIP 2 changed the validation accuracy by {validation:+.1f} points, and the test
-accuracy by {test:+.1f} (`--table siglip2`). {markdown.by_commit(found.where)}
+accuracy by {test:+.1f} (`--table siglip2`). {markdown.stamp(found.where)}
 """
 
 
@@ -115,7 +115,7 @@ def _methods(found: Table, prompts: Table, dealt: Table) -> str:
     ranked = sorted(means, key=lambda row: -means[row])
     rows = [[all_methods.label(row), f"{means[row]:.1f}", *choice.accuracies(dealt, row)] for row in ranked]
     images = sum(run.numbers["images"] for run in found.runs if run.row == "logistic")
-    stamps = " ".join(dict.fromkeys(markdown.by_commit(table.where) for table in (found, dealt)))
+    stamps = " ".join(dict.fromkeys(markdown.stamp(table.where) for table in (found, dealt)))
     return f"""## All methods
 
 With `--table methods`, each method runs once on the sets with real owners, and classifies the same {images:,.0f}
@@ -128,7 +128,7 @@ which may flatter them. `logistic` and `fedclip` train on all of a run's images,
 public images, which is a poor choice.
 
 `promptfl` is slow, and reached {_mean(prompts, "promptfl"):.1f} % in {all_methods.PROMPT_VERSIONS} rounds
-(`--table prompts`). {markdown.by_commit(prompts.where)}
+(`--table prompts`). {markdown.stamp(prompts.where)}
 """
 
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from statistics import fmean, median
 from textwrap import fill
 
-from benchmarks.markdown import by_commit, table, verdict
+from benchmarks.markdown import stamp, table, verdict
 from benchmarks.stragglers import cases
 from benchmarks.stragglers.cases import CASES, FIRST_RUN, SAME_MEMBERS, SLOWER_BY, Case
 from benchmarks.stragglers.results import Measured, Release, Trial
@@ -202,8 +202,8 @@ def _percent(share: float | None) -> str:
 
 
 def _origins(shown: list[Row]) -> str:
-    """The commit and machine of most rows, and then those of each other row."""
-    stamps = [by_commit(row.measured.where) for row in shown]
+    """The machine of most rows, and then that of each other row."""
+    stamps = [stamp(row.measured.where) for row in shown]
     usual = max(stamps, key=stamps.count, default="")
     others = (
         f"{row.method} with {IN_WORDS[row.case.trouble]} was measured separately. {own}"
@@ -303,7 +303,7 @@ def _first_run(results: Mapping[str, Measured]) -> Iterator[str]:
         f"In a first run, all caches are empty and one site is slow ({found.images}). Between its list of images and "
         f"its last feature, no site was idle for more than {100 * _most_idle(ours):.0f} % of the time. The final model "
         f"came after {ours.typical.final_seconds:.0f} s, as the median of {counted(len(ours.trials), 'run')}. "
-        f"{by_commit(found.where)}"
+        f"{stamp(found.where)}"
     )
 
 

@@ -23,7 +23,6 @@ from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.shipped import shipped_files
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.base import Choice
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import parse
@@ -36,6 +35,19 @@ ROOT = Path(__file__).parents[2]
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("quorate/models/**/*.md")])
 GUIDE = sorted(ROOT.glob("docs/*.md"))
 IDS = [str(p.relative_to(ROOT)) for p in PAGES]
+ON_THE_PAST = {ROOT / "CHANGELOG.md", ROOT / "SECURITY.md", ROOT / "docs/upgrade.md"}
+RELEASE = re.compile(
+    r"""
+    (?<![\d.]) (?<!pfl\s) 0\.\d+\.\d (?!\.?\d)
+    | \b(releases?|Quorate|before|since|until|(older|newer)\sthan) \s 0\.\d
+    | \b(site|worker|run|coordinator|holder)s? \s (of|from) \s 0\.\d
+    | (?<!buildx\s) \b0\.\d+ \W* (or|and) \s (later|older|newer)
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
+"""The manual also names versions of pfl and buildx."""
+DEFAULTS_KEY = re.compile(r"""\bdefaults(=|: ["\d])|--defaults|(?<!^\| )`defaults`""", re.MULTILINE)
+"""It lets the table of keys have a row for it."""
 
 
 def blocks(text: str, language: str) -> list[str]:
@@ -82,6 +94,13 @@ def unknown(words: list[str]) -> str | None:
 
 def read(page: str) -> str:
     return (ROOT / page).read_text()
+
+
+def lines_about_today(pattern: re.Pattern[str]) -> list[str]:
+    """Each match in the pages that describe today's product, with its page and line."""
+    texts = {page.relative_to(ROOT): page.read_text() for page in PAGES if page not in ON_THE_PAST}
+    found = ((page, match) for page, text in texts.items() for match in pattern.finditer(text))
+    return [f"{page}:{len(match.string[: match.end()].splitlines())}: {match[0]}" for page, match in found]
 
 
 def test_the_readme_leads_to_every_page_of_the_guide() -> None:
@@ -145,14 +164,30 @@ def test_the_readme_stays_short() -> None:
     assert results.count("\n- ") <= 4 and limits.count("\n- ") <= 5
 
 
-@pytest.mark.parametrize("page", PAGES, ids=IDS)
-def test_the_manual_leads_only_to_examples_with_the_newest_defaults(page: Path) -> None:
-    """The exceptions are the demo, whose results stay the same, and the reproductions of the FedCLIP paper."""
-    exceptions = {"demo", "pacs", "pacs_folder", "vlcs", "office_home", "domainnet"}
-    started = {words[1] for words in calls(page.read_text(), "quorate") if words[0] == "run" and words[1:]}
-    names = {re.sub(r"^experiments/(\w+)\.yaml$", r"\1", name) for name in started}
-    files = [file for name, file in shipped_files().items() if name in names - exceptions]
-    assert [file.name for file in files if read_experiment(file).defaults != NEWEST_DEFAULTS] == []
+def test_only_the_pages_on_the_past_name_a_release() -> None:
+    assert lines_about_today(RELEASE) == []
+
+
+def test_only_the_pages_on_the_past_use_the_key_defaults() -> None:
+    assert lines_about_today(DEFAULTS_KEY) == []
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["_(0.39.0, AMD EPYC)_", "Workers before 0.39", "since release 0.32", "A site of 0.38", '`"0.31"` and later'],
+)
+def test_a_release_would_be_found(text: str) -> None:
+    assert RELEASE.search(text)
+
+
+@pytest.mark.parametrize("text", ["127.0.0.1", "0.0.0.0", "a threshold of 0.04", "flwr 1.42.0", "above 0 up to 0.1"])
+def test_other_numbers_are_no_releases(text: str) -> None:
+    assert not RELEASE.search(text)
+
+
+@pytest.mark.parametrize("text", ['defaults: "0.39"', 'init(defaults="0.39")', "with older `defaults`", "--defaults 1"])
+def test_the_key_defaults_would_be_found(text: str) -> None:
+    assert DEFAULTS_KEY.search(text)
 
 
 def test_the_page_of_the_experiment_file_is_up_to_date() -> None:

@@ -49,7 +49,6 @@ def test_the_headlines_are_of_one_commit_and_no_table_has_local_changes():
     default, methods = (results.newest(name, page.RESULTS) for name in ("default", "methods"))
     (commit,) = {found.where.commit for found in (SIMULATION, default)}
     assert not commit.endswith("+") and not methods.where.commit.endswith("+")
-    assert f"commit {commit[:8]}" in (ROOT / "docs/reference/data-sets.md").read_text(encoding="utf-8")
 
 
 def test_the_whole_runs_are_of_one_release_without_local_changes():
