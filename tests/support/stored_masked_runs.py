@@ -71,11 +71,11 @@ def open_masked_run(name: str, folder: Path, monkeypatch: pytest.MonkeyPatch) ->
     expected = json.loads((root / "expected.json").read_text())
     online = dict.fromkeys(values["sites"], 0.0)
     sites = Federation(root, folder / "masked/images", seconds=online, plugins=(values["model"]["backbone"],))
-    _fill_queues(sites)
+    fill_queues(sites)
     return StoredRun(sites, values, expected)
 
 
-def _fill_queues(sites: Federation) -> None:
+def fill_queues(sites: Federation) -> None:
     """Give the sites the tasks that a broker would have kept. In their grants, $ROOT stands for the run's folder."""
     for site, text, expires in json.loads((sites.root / "queues.json").read_text()):
         task = Task.model_validate_json(text.replace("$ROOT", str(sites.root)))

@@ -1,0 +1,130 @@
+"""What commit 6aef4b13 stored opens whole. `tests/support/stored_format_11.py` describes the sample."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+import torch
+import yaml
+from safetensors.torch import load_file
+
+import quorate
+from quorate.data.image_contents import KEY_LENGTH
+from tests.support.objectives import command
+from tests.support.stored_format_11 import FILES, IMAGE, SAMPLE, SITES, assert_answers, open_simulations, open_sites
+from tests.support.stored_samples import open_sample
+
+
+def slow_but(names, *fast):
+    return [name if name in fast else pytest.param(name, marks=pytest.mark.slow) for name in names]
+
+
+@pytest.fixture
+def expected(name, tmp_path, monkeypatch):
+    return open_simulations([name], tmp_path, monkeypatch)
+
+
+def assert_says(found, then, path="report"):
+    """Every value of then is still there. Later releases may add keys, and reword warnings."""
+    if isinstance(then, dict):
+        for key in then.keys() - {"warnings"}:
+            assert_says(found[key], then[key], f"{path}.{key}")
+    elif isinstance(then, list):
+        assert len(found) == len(then), path
+        for number, pair in enumerate(zip(found, then, strict=True)):
+            assert_says(*pair, f"{path}.{number}")
+    else:
+        assert found == (pytest.approx(then, abs=1e-6) if isinstance(then, float) else then), path
+
+
+def spent(line):
+    return [line["run"], line["charged"], line["sent"].get("update"), line["sent"].get("refusal")]
+
+
+def split_of(run):
+    parts = json.loads(Path("runs", run, "split.json").read_text())["keys"]
+    return {part: set(re.findall("." * KEY_LENGTH, keys)) for part, keys in parts.items()}
+
+
+def test_all_runs_are_listed(tmp_path, monkeypatch):
+    open_simulations(FILES, tmp_path, monkeypatch)
+    listed = {run["run"]: (run["status"], run["version"]) for run in json.loads(command("runs", "--json"))}
+    ends = {"finished": ("finished", 4), "interrupted": ("unfinished", 2)}
+    assert listed == {f"{name}-{kind}": end for name in FILES for kind, end in ends.items()}
+
+
+@pytest.mark.parametrize("name", slow_but(FILES, "plain", "0.39"))
+def test_a_run_has_its_report_its_audit_and_its_model(expected, name):
+    for run in (f"{name}-finished", f"{name}-interrupted"):
+        assert_says(json.loads(command("report", run, "--json")), expected["runs"][run]["report"])
+        assert "none missing" in command("audit", run)
+        assert_answers(run, expected["runs"][run]["top"])
+
+
+@pytest.mark.parametrize("how", ["--resume", "{}.yaml --name"])
+@pytest.mark.parametrize("name", slow_but(FILES, "plain"))
+def test_an_interrupted_run_ends_as_it_did_then(expected, name, how):
+    """There it ended with the model of the finished run, unless it added noise. Other processors round otherwise."""
+    run, then = f"{name}-interrupted", expected["resumed"][name]
+    report = json.loads(command("run", *how.format(name).split(), run, "--json"))
+    assert (report["status"], report["version"], report["ledger"]) == ("finished", 4, then["ledger"])
+    assert report["encodes"] == 0
+    assert split_of(run) == split_of(f"{name}-finished")
+    assert "none missing" in command("audit", run)
+    if "private" not in name:
+        assert_says(report["accuracy"], then["accuracy"])
+        resumed, finished = (load_file(f"runs/{one}/adapter.safetensors") for one in (run, f"{name}-finished"))
+        torch.testing.assert_close(resumed, finished, rtol=1e-3, atol=1e-4)
+
+
+@pytest.mark.parametrize("name", slow_but(["plain", "0.3", "0.4", "0.39"], "0.3"))
+def test_a_run_that_starts_from_a_stored_one_keeps_its_split(expected, name):
+    """Under "0.3" an image and its copy can be in two parts. Both then go where the model has seen the most."""
+    values = yaml.safe_load(Path(f"{name}.yaml").read_text())
+    values.pop("defaults", None)
+    quorate.run(values | {"start_from": f"{name}-finished", "rounds": {"versions": 1}}, name="next")
+    now, then = split_of("next"), split_of(f"{name}-finished")
+    assert now["train"] == then["train"]
+    assert now["val"] == then["val"] - then["train"]
+    assert now["test"] == then["test"] - then["train"] - then["val"]
+
+
+def test_the_sample_has_a_split_that_ignores_copies(tmp_path, monkeypatch):
+    open_simulations(["0.3", "0.4"], tmp_path, monkeypatch)
+    assert split_of("0.3-finished") != split_of("0.4-finished")
+
+
+@pytest.mark.slow
+def test_an_export_answers_as_it_did(tmp_path, monkeypatch):
+    expected = open_sample(SAMPLE, tmp_path, monkeypatch)
+    assert_answers("exported", expected["exported"])
+
+
+@pytest.mark.slow
+def test_labelling_goes_on_with_its_table_and_its_batch(tmp_path, monkeypatch):
+    expected = open_sample(SAMPLE, tmp_path, monkeypatch)
+    table = Path("archive/labels.csv")
+    before = table.read_text()
+    assert [Path(image).name for image in quorate.next_images("archive", count=8)] == expected["next_images"]
+    assert table.read_text() == before
+
+
+@pytest.mark.parametrize("name", slow_but(SITES, "0.39"))
+def test_a_run_at_sites_has_its_report_its_model_and_its_ledger(name, tmp_path, monkeypatch):
+    run = open_sites(name, tmp_path, monkeypatch)
+    assert_says(json.loads(command("report", "r", "--json")), run.expected["report"])
+    assert_answers("r", run.expected["top"], str(tmp_path / IMAGE))
+    assert_says(json.loads(command("ledger", "--data", "north.yaml", "--json")), run.expected["ledger"])
+
+
+@pytest.mark.parametrize("name", slow_but(SITES, "plain"))
+def test_a_run_at_sites_ends_as_it_did_then_without_a_new_approval_or_a_second_charge(name, tmp_path, monkeypatch):
+    run = open_sites(name, tmp_path, monkeypatch)
+    report, then = run.resume().report, run.expected["resumed"]
+    assert (report.status, report.version) == ("finished", 4)
+    assert report.model_dump(mode="json")["ledger"] == then["ledger"]
+    ledger = json.loads(command("ledger", "--data", "north.yaml", "--json"))
+    assert_says(list(map(spent, ledger)), list(map(spent, run.expected["resumed_ledger"])))
+    if "private" not in name:
+        assert_answers("r", run.expected["resumed_top"], str(tmp_path / IMAGE))
