@@ -3,6 +3,10 @@
 It is a separate process, because the library that reads workbooks crashes if a sheet needs too much memory. A single
 value far outside the table is enough for that. Rows and columns count from 0 here.
 
+The library, calamine, reads the values. The XML is parsed only for what calamine 0.12 does not tell: hidden rows and
+columns, struck cells, the merged cells of an ods file, and the state of formulas. It gives one without a saved value as
+an empty cell, which would be an image without labels.
+
     python -P infra/formats/_workbook.py WORKBOOK FOLDER
 """
 
@@ -10,8 +14,6 @@ import csv
 import io
 import json
 import os
-import re
-import struct
 import sys
 import threading
 import time
@@ -19,13 +21,12 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from inspect import signature
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree as ET
 from zipfile import BadZipFile, ZipFile
 
-from python_calamine import CalamineError, CalamineWorkbook, SheetTypeEnum, SheetVisibleEnum
+from python_calamine import CalamineError, CalamineSheet, CalamineWorkbook, SheetTypeEnum, SheetVisibleEnum
 
 MEMORY = 4 * 2**30
 """Bytes of memory for this process, and of each file that it writes."""
@@ -114,12 +115,10 @@ def _is_ods(workbook: str) -> bool:
     return False
 
 
-def _load(book: Any, number: int, *, is_ods: bool) -> tuple[Any, list[Area]]:
-    """A sheet, and the merged cells that the library knows. Its newer releases refuse that question for an ods file."""
-    must_ask = "load_merged_cells" in signature(book.get_sheet_by_index).parameters
-    sheet = book.get_sheet_by_index(number, **({"load_merged_cells": not is_ods} if must_ask else {}))
-    merged = None if is_ods else sheet.merged_cell_ranges
-    return sheet, [(r, s, c, d) for (r, c), (s, d) in merged or ()]
+def _load(book: CalamineWorkbook, number: int, *, is_ods: bool) -> tuple[CalamineSheet, list[Area]]:
+    """A sheet, and the merged cells that the library knows. It refuses that question for an ods file."""
+    sheet = book.get_sheet_by_index(number, load_merged_cells=not is_ods)
+    return sheet, [] if is_ods else [(r, s, c, d) for (r, c), (s, d) in sheet.merged_cell_ranges]
 
 
 def _write(sheet: Any, markup: _Markup, path: Path) -> dict[str, Any]:
@@ -178,17 +177,17 @@ def _covered(rows: Rows, areas: list[Area]) -> Iterator[tuple[int, int, int, lis
 
 
 def _markup(workbook: str, name: str) -> _Markup:
-    # An xls file is no archive. Of that, and of an xlsx file with unusual parts, the library knows the merged cells.
+    # An xls file is no archive, and an xlsb file has other parts. The library knows their merged cells.
     with suppress(BadZipFile, KeyError), ZipFile(workbook) as archive:
         if _is_ods(workbook):
             return _of_ods(archive.read("content.xml"), name)
-        return _of_xlsb(archive, name) if "xl/workbook.bin" in archive.namelist() else _of_xlsx(archive, name)
+        return _of_xlsx(archive, name)
     return _Markup()
 
 
-def _parts(archive: ZipFile, book: str) -> dict[str, str]:
+def _parts(archive: ZipFile) -> dict[str, str]:
     """The paths of the parts of Excel's workbook, by their ids."""
-    links = ET.fromstring(archive.read(f"xl/_rels/{book}.rels"))
+    links = ET.fromstring(archive.read("xl/_rels/workbook.xml.rels"))
     return {link.attrib["Id"]: "xl/" + link.attrib["Target"].lstrip("/").removeprefix("xl/") for link in links}
 
 
@@ -205,7 +204,7 @@ def _of_xlsx(archive: ZipFile, name: str) -> _Markup:
     ids = {
         own.get("name"): own.get(key, "") for own in book.iterfind(".//{*}sheet") for key in own.attrib if "}" in key
     }
-    data, struck = archive.read(_parts(archive, "workbook.xml")[ids[name]]), _struck_styles(archive)
+    data, struck = archive.read(_parts(archive)[ids[name]]), _struck_styles(archive)
     if not (struck or any(sign in data for sign in (b't="e"', b"<f", b":f>", b'hidden="1"', b'hidden="true"'))):
         return markup  # parsing takes longer than all else
     r, zeros, is_calculated = -1, list[tuple[int, int]](), False
@@ -251,18 +250,6 @@ def _place(name: str) -> tuple[int, int]:
     for letter in letters.upper():
         column = 26 * column + ord(letter) - ord("@")
     return int(name[len(letters) :]) - 1, column - 1
-
-
-def _of_xlsb(archive: ZipFile, name: str) -> _Markup:
-    """Only the merged cells. [MS-XLSB] has a sheet's id before its name in BrtBundleSh, and areas in BrtMergeCell."""
-
-    def wide(text: str) -> bytes:
-        return struct.pack("<I", len(data := text.encode("utf-16-le")) // 2) + data
-
-    book = archive.read("xl/workbook.bin")
-    parts = (part for key, part in _parts(archive, "workbook.bin").items() if wide(key) + wide(name) in book)
-    found = re.search(rb"(?s)\xb1\x01\x04.{4}((?:\xb0\x01\x10.{16})+)\xb2\x01\x00", archive.read(next(parts, "")))
-    return _Markup(list(struct.iter_unpack("<3x4I", found[1])) if found else [])
 
 
 def _of_ods(data: bytes, name: str) -> _Markup:

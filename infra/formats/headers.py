@@ -1,4 +1,7 @@
-"""Joins a header of several rows into one: groups above the titles, and the row in which pandas names its index."""
+"""Joins a header of several rows into one: groups above the titles, and the row in which pandas names its index.
+
+`csv` knows no such headers, and its `Sniffer` does not even find `path,label` above `a.png,cat` and `bb.png,horse`.
+"""
 
 import re
 from collections import Counter

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import IO, Literal, Protocol
 
-from quorate.infra.disk.file_locks import locked
+from quorate.infra.disk.file_locks import has_owner, locked
 from quorate.infra.disk.file_status import exists, matching
 from quorate.infra.disk.files import NO_WAIT, open_regular, store_errors, write_whole
 
@@ -114,14 +114,15 @@ class FileState:
         self._locks[run] = lock
         with contextlib.suppress(OSError):  # on a full disk the name is missing, but the lock is valid
             lock.truncate(0)
-            os.write(lock.fileno(), owner.encode())
+            os.write(lock.fileno(), b" " + owner.encode())  # on Windows, the lock hides the first byte
         return True
 
     def owner(self, run: str) -> tuple[str, float | None] | None:
         """As StateStore. Creates no folder and no file."""
         name = f"{run}.lock"
         with store_errors(name), contextlib.suppress(FileNotFoundError), open_regular(self.root / name) as lock:
-            if not locked(lock, to_look=True, path=self.root / name):
+            if has_owner(lock, self.root / name):
+                lock.seek(1)
                 return lock.read(LONGEST).decode(errors="replace") or "another process", None
         return None
 

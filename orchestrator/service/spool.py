@@ -24,7 +24,7 @@ from typing import Any, TypeVar
 from pydantic import Field, ValidationError
 
 from quorate.infra.disk import files
-from quorate.infra.disk.file_locks import locked
+from quorate.infra.disk.file_locks import has_owner, locked
 from quorate.infra.disk.file_status import exists, matching
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
 from quorate.orchestrator.storage.keys import valid_run_name
@@ -285,7 +285,7 @@ class Spool:
 def _is_locked(path: Path) -> bool:
     try:
         with files.open_regular(path) as lock:
-            return not locked(lock, to_look=True, path=path)
+            return has_owner(lock, path)
     except FileNotFoundError:
         return False
 

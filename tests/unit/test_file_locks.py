@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 import quorate
-from quorate.infra.disk.file_locks import locked
+from quorate.infra.disk.file_locks import has_owner, locked
 from quorate.infra.disk.files import move_once, write_whole
 from quorate.infra.state_store.state import FileState
 from quorate.schemas.errors import LedgerError, StoreError
@@ -43,6 +43,16 @@ def test_every_kind_of_lock_names_the_file_system(code, tmp_path, monkeypatch):
 def test_a_lock_with_an_owner_is_no_error(code, tmp_path, monkeypatch):
     fail(monkeypatch, code)
     assert not FileState(tmp_path).acquire("run", "me", 1)
+
+
+def test_one_who_only_looks_is_not_taken_for_the_owner(tmp_path):
+    path = tmp_path / "lock"
+    with path.open("ab") as owner:
+        with path.open("rb") as one, path.open("rb") as other:
+            assert not has_owner(one, path) and not has_owner(other, path)
+        assert locked(owner)
+        with path.open("rb") as late:
+            assert has_owner(late, path)
 
 
 def test_the_first_run_on_such_a_share_ends_as_a_mistake_of_the_user(tmp_path, monkeypatch):

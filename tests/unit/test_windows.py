@@ -10,20 +10,15 @@ import pytest
 
 from quorate.infra.local.local_servers import refuse_windows
 from quorate.infra.state_store.state import FileState
-from quorate.schemas.errors import ConfigError, StoreError
+from quorate.schemas.errors import ConfigError
 
 ROOT = Path(__file__).parents[2]
 WITHOUT_UNIX = """
-import asyncio, fcntl, gc, os, shutil, signal, subprocess, sys, types
+import asyncio, gc, os, shutil, signal, subprocess, sys
+import filelock, psutil  # they have their own code for Windows
 gc.disable()  # collections would slow the imports down
 # As on Windows. The other way of rmtree needs O_NONBLOCK; the second name is that of Python 3.13.
 shutil._use_fd_functions, shutil._rmtree_impl = False, shutil._rmtree_unsafe
-
-def locking(file, kind, count):
-    assert (kind, count, os.lseek(file, 0, os.SEEK_CUR)) == (2, 1, 2**30)
-    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-
-sys.modules["msvcrt"] = types.SimpleNamespace(LK_NBLCK=2, locking=locking)
 sys.modules["fcntl"] = sys.modules["resource"] = None
 del os.O_NONBLOCK, os.O_CLOEXEC, signal.SIGHUP
 from quorate.cli.app import quorate
@@ -58,10 +53,13 @@ def test_the_stack_is_refused_on_windows_in_one_line(monkeypatch: pytest.MonkeyP
         refuse_windows("the stack")
 
 
-def test_a_system_without_any_locks_is_refused_in_one_line(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_the_owner_of_a_lock_is_found_without_fcntl(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setitem(sys.modules, "fcntl", None)
-    with pytest.raises(StoreError, match="no file locks"):
-        FileState(tmp_path).acquire("run", "me", 1)
+    state = FileState(tmp_path)
+    assert state.acquire("run", "me", 1)
+    assert FileState(tmp_path).owner("run") == ("me", None)
+    state.release("run", "me")
+    assert FileState(tmp_path).owner("run") is None
 
 
 def test_a_lock_that_another_process_holds_is_not_ours(tmp_path: Path) -> None:
