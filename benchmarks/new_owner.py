@@ -28,7 +28,6 @@ from quorate.data.images import Images
 from quorate.infra import settings
 from quorate.learning.inference.adapter_file import Adapter, of_group, read_adapter
 from quorate.learning.inference.classifier import classifier
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.messages import VISITORS
 from quorate.schemas.report import Accuracies
 
@@ -59,7 +58,7 @@ class HeldOutRun:
 
 def run_without(owner: str, root: Path, method: str, backbone: str | None = None) -> HeldOutRun:
     """Run what `init` writes, but hold the owner out. Skips the baselines, which do not change the model."""
-    values = quorate.init(root, method=method, backbone=backbone, defaults=NEWEST_DEFAULTS, verbose=False)
+    values = quorate.init(root, method=method, backbone=backbone, verbose=False)
     values["data"]["hold_out"], values["evaluate"] = [owner], {"every": 0, "alone": False}
     (held_out,) = owners_in(read(values, None, {}), settings.read().cache).held_out.values()
     with TemporaryDirectory(prefix="quorate-bench-") as folder, contextlib.chdir(folder):

@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# AdaFL asks more owners as the run goes on, and prefers those whose models differ most.
 name: adafl
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

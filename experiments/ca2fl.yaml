@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# CA2FL keeps each owner's last update, and corrects buffered asynchronous rounds with them.
 name: ca2fl
 data: {name: icons, params: {by_team: false}, hold_out: [emoji], partition: {name: dirichlet, params: {clients: 12, alpha: 0.3}}}
 model: {backbone: {name: small}}

@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# FedCLIP with Fed-CVLC, which compresses each update to two bits per number.
 name: cvlc
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

@@ -1,5 +1,5 @@
 # Icons by twelve design teams, each an owner; the emoji of two more teams are held out. FedCLIP on the bundled CLIP
-# `small`. Who is slow and who never answers is simulated. It has older defaults, so copy starter.yaml instead.
+# `small`. Who is slow and who never answers is simulated.
 name: demo
 seed: 0
 data: {name: icons, hold_out: [emoji]}

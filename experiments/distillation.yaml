@@ -1,6 +1,5 @@
 # FedMD: owners share their answers about public images instead of models.
 name: distillation
-defaults: "0.39"
 data: {name: shapes, params: {per_class: 40}, partition: by_domain}
 public: {name: shapes, params: {per_class: 10, seed: 77}}
 model: {backbone: small}

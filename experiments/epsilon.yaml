@@ -1,6 +1,5 @@
 # Differential privacy for each image, with secure aggregation.
 name: epsilon
-defaults: "0.39"
 data: {name: shapes, params: {per_class: 100}, partition: by_domain}
 model: {backbone: small}
 method: logistic

@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# FedLALR gives each owner an adaptive learning rate of its own.
 name: fedlalr
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# FedMD with two kinds of adapters, which learn from each other's answers about public images.
 name: fedmd
 data:
   name: shapes
@@ -6,6 +6,7 @@ data:
   hold_out: [sketch]
   partition: {name: dirichlet, params: {clients: 12, alpha: 0.3}}
 public: {name: shapes, params: {per_class: 10, seed: 77}}
+model: {backbone: tiny}
 method:
   name: fedmd
   params:

@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# Gaussian discriminant analysis, computed once from the owners' moments.
 name: gda
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

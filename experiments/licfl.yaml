@@ -1,10 +1,11 @@
-# Has older defaults. Copy starter.yaml instead.
+# LICFL finds cohorts of similar owners, and trains a model for each.
 name: licfl
 data:
   name: shapes
   params: {per_class: 40}
   hold_out: [sketch]
   partition: {name: by_domain, params: {clients_per_domain: 4}}
+model: {backbone: tiny}
 method: {name: licfl, params: {weight: images}}
 rounds: {versions: 40, in_flight: 12, quorum: 9, floor: 4, grace_s: 2, deadline_s: 60, max_staleness: 2}
 codec: {name: fp16}

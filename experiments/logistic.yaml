@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# A linear probe with owners that answer at different speeds.
 name: logistic
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

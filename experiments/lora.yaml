@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# FedAvg with LoRA adapters inside the image tower.
 name: lora
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

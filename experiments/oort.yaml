@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# Oort asks the owners whose updates are most useful and arrive soonest.
 name: oort
 data: {name: icons, params: {by_team: false}, hold_out: [emoji], partition: {name: quantity, params: {clients: 24, alpha: 0.5}}}
 model: {backbone: {name: small}}

@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# PerAda trains a personal adapter for each owner, and distils the shared one.
 name: perada
 data:
   name: shapes
@@ -6,6 +6,7 @@ data:
   hold_out: [sketch]
   partition: {name: dirichlet, params: {clients: 12, alpha: 0.3}}
 public: {name: shapes, params: {per_class: 10, seed: 77}}
+model: {backbone: tiny}
 method: {name: perada, params: {distilled: 10}}
 rounds: {versions: 20, in_flight: 8, quorum: 6, floor: 4, grace_s: 2, deadline_s: 60, max_staleness: 2}
 codec: {name: fp16}

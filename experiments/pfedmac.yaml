@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# pFedMac trains personal models, and sends sparse updates.
 name: pfedmac
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

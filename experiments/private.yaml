@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# Differential privacy for each of a hundred owners, with secure aggregation.
 name: private
 data: {name: icons, params: {by_team: false}, hold_out: [emoji], partition: {name: iid, params: {clients: 100}}}
 model: small

@@ -1,7 +1,8 @@
-# Has older defaults. Copy starter.yaml instead.
+# Ridge regression, computed once from the owners' moments.
 name: ridge
 seed: 0
 data: {name: shapes, params: {per_class: 40}, hold_out: [sketch], partition: {name: by_domain, params: {clients_per_domain: 4}}}
+model: {backbone: tiny}
 method: {name: ridge}
 rounds: {versions: 2, in_flight: 12, quorum: 12, floor: 6, deadline_s: 1.5, max_staleness: 1, staleness: constant}
 codec: {name: raw}  # exact numbers: no lossy codec, no discount

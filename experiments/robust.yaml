@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# The median in place of the mean, which withstands two hostile owners.
 name: robust
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# FedCLIP on drawn shapes and the tiny bundled CLIP, with slow and absent owners.
 name: shapes
 seed: 0
 data: {name: shapes, params: {per_class: 40}, split: stratified, hold_out: [sketch], partition: {name: by_domain, params: {clients_per_domain: 4}}}

@@ -1,6 +1,5 @@
 # FedCLIP with simulated owners that are slow or never answer.
 name: stragglers
-defaults: "0.39"
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: small}
 method: {name: fedclip, params: {epochs: 5}}  # more epochs, because each owner has few images

@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# TriplePlay trains a low-rank gate on a 4-bit base, and generates features of rare classes.
 name: tripleplay
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

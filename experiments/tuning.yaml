@@ -1,7 +1,6 @@
 # The method `lora` tunes the image tower of the bundled CLIP, which knows icons, on drawn shapes in several styles.
 # The report compares the result with a probe on frozen features.
 name: tuning
-defaults: "0.39"
 data: {name: shapes, params: {per_class: 10}, partition: {name: by_domain}}
 model: {backbone: {name: small}}
 method: {name: lora}

@@ -1,4 +1,4 @@
-# Has older defaults. Copy starter.yaml instead.
+# User-centric federated learning gives each owner its own mix of all updates.
 name: user_centric
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

@@ -18,7 +18,9 @@ data:
   split: permutation
   hold_out: [SUN09]
   partition: {name: by_domain}
-model: {backbone: {name: open_clip, params: {model: ViT-B-32-quickgelu, pretrained: openai}}}
+model:  # as in the paper: exact features, and no share of zero-shot for the held-out domain
+  backbone: {name: open_clip, params: {model: ViT-B-32-quickgelu, pretrained: openai, precision: fp32, reduced_decoding: false}}
+  zero_shot_for_visitors: 0
 method: {name: fedclip, params: {preset: paper}}
-rounds: {versions: 200, in_flight: 4, quorum: 4, floor: 3, grace_s: 0, deadline_s: 3600, max_staleness: 0}
+rounds: {versions: 200, in_flight: 4, quorum: 4, floor: 3, grace_s: 0, deadline_s: 3600, max_staleness: 0, min_updates: 0, keep_latest: false}
 evaluate: {every: 10}

@@ -19,6 +19,7 @@ from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import PluginError, QuorateError
 from quorate.schemas.input_parsing import Location, Spelling, parse_input
+from quorate.schemas.migrations.plugins import module_today
 from quorate.schemas.validation_errors import error_text, main_error, shorten, suggestion, types_in
 
 Where = Callable[[Location], str]
@@ -187,7 +188,7 @@ def _dotted(name: str, allowed: Collection[str] | None) -> type[Any]:
         raise PluginError(f"{shorten(name)!r} may not be loaded here", hint="list it under `plugins:` in site.yaml")
     module, _, attribute = name.partition(":")
     try:
-        plugin = getattr(importlib.import_module(module), attribute)
+        plugin = getattr(importlib.import_module(module_today(module)), attribute)
     except Exception as e:  # the module may be missing or invalid, or raise anything while it is imported
         reason = e if isinstance(e, ImportError | AttributeError) else f"{type(e).__name__}: {e}"
         hint = "Python searches the folders in PYTHONPATH; `.` is the current one"

@@ -11,7 +11,6 @@ from pydantic import (
     BaseModel,
     BeforeValidator,
     ConfigDict,
-    Field,
     StringConstraints,
     ValidationError,
     ValidatorFunctionWrapHandler,
@@ -79,19 +78,6 @@ class Choice(Frozen):
 def without_params(choice: Choice, *names: str) -> Choice:
     """The same plugin without these parameters."""
     return Choice(name=choice.name, params={name: value for name, value in choice.params.items() if name not in names})
-
-
-class CompletedChoice(Choice):
-    """A choice that has inherited parameters from an earlier run. written: as the user gave it."""
-
-    written: Choice = Field(exclude=True)
-
-
-def resumed_choice(asked: Choice, stored: Choice) -> Choice:
-    """The stored choice if the user asks for it again. A run that began without inherited parameters stays so."""
-    if isinstance(asked, CompletedChoice) and canonical(stored) in (canonical(asked), canonical(asked.written)):
-        return stored
-    return asked
 
 
 _CANONICAL = json.JSONEncoder(sort_keys=True, separators=(",", ":"), ensure_ascii=False, allow_nan=False)

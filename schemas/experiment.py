@@ -15,14 +15,12 @@ from pydantic import (
     Field,
     NonNegativeInt,
     PositiveInt,
-    SerializationInfo,
-    SerializerFunctionWrapHandler,
+    PrivateAttr,
     ValidationInfo,
-    field_serializer,
     field_validator,
-    model_serializer,
     model_validator,
 )
+from pydantic.json_schema import SkipJsonSchema
 
 from quorate.schemas.base import (
     UNRESOLVED,
@@ -31,27 +29,30 @@ from quorate.schemas.base import (
     Frozen,
     Label,
     TypedName,
-    resumed_choice,
-    without_params,
 )
-from quorate.schemas.earlier_defaults import PLAIN_DEFAULTS, Release, Switches, as_stored, differ_only_in_pauses
 from quorate.schemas.method_profile import MethodProfile, profile_of
+from quorate.schemas.migrations import experiments
 from quorate.schemas.names import alike, difference
-from quorate.schemas.objective import StoredObjective
+from quorate.schemas.objective import Objective
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import Enrolment, Privacy, SecureAggregation
-from quorate.schemas.rounds import COUNTS, FLOOR, Rounds, Seconds
+from quorate.schemas.rounds import COUNTS, Rounds, Seconds
 from quorate.schemas.splits import EarlierRun, SplitRecord
 
 START_S, WEEK_S = 600.0, 604_800.0
 HUB_NAME = r"\w[\w.-]*/[a-zA-Z][\w.-]*(@\S+)?"
 """OWNER/MODEL or OWNER/MODEL@REVISION, but not OpenAI's spelling `ViT-B/32`."""
 Section = TypeVar("Section", bound=Frozen)
-_TURNED_ON_BY_METHODS = (
-    "use_all_labels", "model.inner_blocks", "model.zero_shot_for_visitors",
-    "rounds.tolerance", "rounds.min_updates", "rounds.keep_latest", "rounds.grace_factor",
-    "evaluate.personal", "evaluate.tuning_images", "secure_aggregation.running_sum",
-)  # fmt: skip
+AUTO = "auto"
+"""The name of the backbone until the loader has chosen one."""
+
+Legacy = Literal["defaults", "split", "steps"]
+"""What a run of an earlier format keeps. `defaults`: its own values for the keys that its file leaves out. `split`: a
+split that ignores copies. `steps`: fixed steps and penalties, wherever it names none."""
+
+_CHOSEN = ("model", "method", "use_all_labels", "augment", "rounds", "codec", "evaluate")
+_PROTECTIONS = ("privacy", "secure_aggregation")
+"""The keys below which the loader chooses values. It never turns a protection on or off."""
 
 Probability = Annotated[float, Field(ge=0, lt=1)]
 
@@ -104,11 +105,12 @@ class Model(Frozen):
 
     fit: how an image becomes a square: `crop` keeps its middle, `pad` adds black borders, and `squash` distorts it.
     With null the backbone decides: SigLIP squashes, and most others crop.
-    backbone: the frozen CLIP: a plugin, or the name of a model on the Hugging Face hub.
+    backbone: the frozen CLIP: a plugin, or the name of a model on the Hugging Face hub. `auto` is that of
+    `start_from`, or else the one that `init` would choose: `small` for icons, and SigLIP for all other images.
     inner_blocks: also encode statistics of three intermediate layers of the image tower, which keep the texture that
     the embedding has lost. `logistic` and FedCLIP's preset `narrow` use them, and so does `standardise`.
     standardise: an opening round averages the means and variances of the features, and the method then trains on
-    standardised ones. It is on with `defaults: "0.39"`, a published backbone and one class per image, for the methods
+    standardised ones. It is on with a published backbone and one class per image, for the methods
     that docs/methods.md names. It needs the aggregator `mean`, a lossless codec, and neither transforms nor privacy.
     zero_shot_for_visitors: the highest weight of zero-shot's logits in the model for new and held-out owners.
     The run lowers it to keep every class. Methods that train the tower, variants or personal models cannot use it.
@@ -116,11 +118,11 @@ class Model(Frozen):
     classes: the names of the classes, in their order; null takes the classes of all owners, sorted.
     """
 
-    fit: Fit | None = Field(default=None, exclude_if=operator.not_)  # first, because `_complete` reads it
-    backbone: Choice = Field(default=Choice(name="tiny"), validate_default=True)
-    inner_blocks: bool = Field(default=False, exclude_if=operator.not_)
-    standardise: bool = Field(default=False, exclude_if=operator.not_)
-    zero_shot_for_visitors: Probability = Field(default=0.0, exclude_if=operator.not_)
+    fit: Fit | None = None  # first, because `_complete` reads it
+    backbone: Choice = Field(default=Choice(name=AUTO), validate_default=True)
+    inner_blocks: bool = False
+    standardise: bool = False
+    zero_shot_for_visitors: Probability = 0.0
     prompts: tuple[str, ...] = ("a picture of a {}",)
     classes: tuple[Label, ...] | None = None
 
@@ -152,9 +154,9 @@ class Evaluate(Frozen):
     """every: evaluate each n-th version; 0: none before the last one. final: evaluate the last version.
 
     per_class: owners also report how many test images of each class are taken for which class. With `privacy`
-    the default is false, except in a simulation with `defaults: "0.32"` or later.
+    the default is false, except in a simulation.
     noisy_scores: with privacy per image or group, sites send noisy counts of the last version's right and wrong
-    answers. That costs no more epsilon. It is on with `defaults: "0.32"` or later.
+    answers. That costs no more epsilon. It is on in such runs.
     patience: stop after so many evaluations in a row without a better validation score, once each live owner has its
     `rounds.min_updates`; null never stops early.
     score: what picks the best version and the thresholds. With another one than `accuracy`, all classes count the same
@@ -176,19 +178,17 @@ class Evaluate(Frozen):
 
     every: NonNegativeInt = 5
     final: bool = True
-    per_class: bool = Field(default=True, exclude_if=bool)
-    patience: PositiveInt | None = Field(default=None, exclude_if=lambda patience: patience is None)
-    score: Literal["accuracy", "balanced_accuracy", "f1", "auc"] = Field(
-        default="accuracy", exclude_if=lambda score: score == "accuracy"
-    )
-    thresholds: bool | Literal["auto"] = Field(default=False, exclude_if=operator.not_)
-    alone: bool = Field(default=True, exclude_if=bool)
-    personal: bool = Field(default=False, exclude_if=operator.not_)
-    error_rate: float | None = Field(default=None, gt=0, lt=1, exclude_if=operator.not_)
-    all_images: bool = Field(default=False, exclude_if=operator.not_)
-    tuning_images: int | None = Field(default=None, ge=100, exclude_if=operator.not_)
-    test_share: float | None = Field(default=None, ge=0.01, le=0.5, exclude_if=operator.not_)
-    noisy_scores: bool = Field(default=False, exclude_if=operator.not_)
+    per_class: bool = True
+    patience: PositiveInt | None = None
+    score: Literal["accuracy", "balanced_accuracy", "f1", "auc"] = "accuracy"
+    thresholds: bool | Literal["auto"] = False
+    alone: bool = True
+    personal: bool = False
+    error_rate: float | None = Field(default=None, gt=0, lt=1)
+    all_images: bool = False
+    tuning_images: int | None = Field(default=None, ge=100)
+    test_share: float | None = Field(default=None, ge=0.01, le=0.5)
+    noisy_scores: bool = False
 
     @property
     def counts_validation(self) -> bool:
@@ -226,7 +226,7 @@ class Simulate(Frozen):
     time_scale: float = Field(default=1.0, ge=0, le=1e6)
 
 
-class Experiment(Frozen):
+class Experiment(Frozen):  # noqa: PLW1641  its parameters are dicts, so it has no hash
     """A complete experiment. Either `data` or `sites` is set.
 
     name: what its runs are called. seed: decides who owns what, every order of images, and who answers in time.
@@ -256,69 +256,79 @@ class Experiment(Frozen):
     pause_s: how long a version waits for absent sites that it needs, before `rounds.retries` count.
     device: where owners train: `cpu`; `cuda`, which needs workers with a GPU; or `auto`, each worker's GPU if it has
     one and training there is faster.
-    defaults: the release whose defaults hold for unset keys and for the method. A run that goes on keeps its own.
-    From 0.29 on, unset keys get the best values for the method, and each written value is used or refused.
-    With 0.3, the split ignores copies, so an image and its copy can be in both training and test.
     """
 
     name: TypedName
     seed: int = Field(default=0, ge=0, le=2**53)
     data: Data | None = None
-    objective: StoredObjective = "single_label"
+    objective: Objective = "single_label"
     public: Choice | None = None
     model: Model = Model()
-    start_from: str | None = Field(default=None, exclude_if=lambda start: start is None)
+    start_from: str | None = None
     method: Choice
-    use_all_labels: BoolOrAuto = Field(default=False, exclude_if=operator.not_)
-    augment: tuple[Augment, ...] = Field(default=(), exclude_if=operator.not_)
+    use_all_labels: BoolOrAuto = False
+    augment: tuple[Augment, ...] = ()
     rounds: Rounds = Rounds()
     selector: Choice = Choice(name="uniform")
     aggregator: Choice = Choice(name="mean")
     codec: Choice = Choice(name="raw")
     transforms: tuple[Choice, ...] = ()
-    privacy: Privacy | None = Field(default=None, exclude_if=lambda privacy: privacy is None)
-    secure_aggregation: SecureAggregation | None = Field(default=None, exclude_if=lambda secure: secure is None)
+    privacy: Privacy | None = None
+    secure_aggregation: SecureAggregation | None = None
     evaluate: Evaluate = Evaluate()
     simulate: Simulate | None = None
     sites: tuple[TypedName, ...] | None = None
     start_s: Seconds = Field(default=START_S, gt=0)
-    pause_s: Seconds = Field(default=WEEK_S, exclude_if=lambda seconds: seconds == WEEK_S)
-    device: Literal["auto", "cpu", "cuda"] = Field(default="auto", exclude_if=lambda device: device == "auto")
-    defaults: Release = PLAIN_DEFAULTS
+    pause_s: Seconds = WEEK_S
+    device: Literal["auto", "cpu", "cuda"] = "auto"
+    legacy: SkipJsonSchema[tuple[Legacy, ...]] = Field(default=(), exclude_if=operator.not_)  # set by a migration
+
+    _written: frozenset[str] | None = PrivateAttr(default=None)
+
+    def __eq__(self, other: object) -> bool:
+        """It makes no difference which keys were written."""
+        return isinstance(other, Experiment) and vars(self) == vars(other)
 
     @classmethod
     def from_stored(cls, values: object) -> Self:
-        """The experiment that a run of any release has stored. Raises ValidationError."""
-        return cls.model_validate(as_stored(values))
+        """The experiment that a run of any format has stored. Raises ValidationError."""
+        return cls.model_validate(experiments.stored(values))
+
+    def resolved_from(self, written: frozenset[str]) -> Self:
+        """Return a copy that knows the dotted keys of its file, which `continuing` needs."""
+        resolved = self.model_copy()
+        resolved._written = written
+        return resolved
 
     def continuing(self, stored: "Experiment") -> Self:
-        """This experiment as it continues a stored one, which decides the unset keys whose defaults have changed."""
-        inherited, changes = ["defaults"], dict[str, object](method=resumed_choice(self.method, stored.method))
-        if differ_only_in_pauses(self.defaults, stored.defaults) and not self.sites:  # `train` always names the newest
-            changes["defaults"] = stored.defaults
+        """This experiment as it continues a stored one, which keeps the values that the loader chose for it."""
+        continued = self.model_copy(update={"legacy": stored.legacy})
+        if "defaults" in stored.legacy and self._written is not None:
+            return continued._with_unwritten_of(stored, self._written)
         if self.start_from:
-            inherited += ["model.prompts", "model.inner_blocks", "model.standardise"]
-            changes["model.classes"] = self.model.classes or stored.model.classes
-        is_newly_inspected = "inspect_tower" in self.model.backbone.params.keys() - stored.model.backbone.params.keys()
-        if self.data and is_newly_inspected:  # the loader adds the key to simulations, but a run keeps its features
-            changes["model.backbone"] = without_params(self.model.backbone, "inspect_tower")
-        if self.privacy:
-            inherited.append("evaluate.per_class")
-        if stored.rounds.floor == FLOOR and not self.has_method_defaults:
-            inherited.append("rounds.floor")
-        continued = with_values(self._inheriting(stored, inherited), changes)
-        return continued._with_sizes_of(stored) if self.has_method_defaults else continued
+            continued = continued._inheriting(stored, ["model.prompts", "model.inner_blocks", "model.standardise"])
+            continued = with_values(continued, {"model.classes": self.model.classes or stored.model.classes})
+        return continued._with_sizes_of(stored)
+
+    def _with_unwritten_of(self, stored: "Experiment", written: frozenset[str]) -> Self:
+        """With the stored value for each key that the file leaves out. The counts may grow with the sites."""
+        keys = (*_CHOSEN, *(key for key in _PROTECTIONS if getattr(self, key) and getattr(stored, key)))
+        kept = {key: _merged(getattr(self, key), getattr(stored, key), key, written) for key in keys}
+        if len(self.sites or ()) > len(stored.sites or ()):
+            growing = (key for key in COUNTS if key not in stored.protected_counts)
+            counts = {key: max(getattr(self.rounds, key), getattr(kept["rounds"], key)) for key in growing}
+            kept["rounds"] = kept["rounds"].model_copy(update=counts)
+        return self.model_copy(update=kept)
 
     def _inheriting(self, stored: "Experiment", keys: Iterable[str]) -> Self:
         return with_unset(self, {key: operator.attrgetter(key)(stored) for key in keys})
 
     def _with_sizes_of(self, stored: "Experiment") -> Self:
         """With the stored defaults that follow from data and sites, which may grow; unchanged if other keys differ."""
-        kept = self if stored.has_method_defaults else self.with_plain_defaults()
         is_weakly_masked = self.secure_aggregation and stored.rounds.floor == 2  # keeping that must be a choice
         at_sites = () if is_weakly_masked else stored.protected_counts
         of_rounds = (f"rounds.{key}" for key in (COUNTS if self.data else (*at_sites, "restart", "short_tasks")))
-        kept = kept._inheriting(stored, ["use_all_labels", "evaluate.tuning_images", *of_rounds])
+        kept = self._inheriting(stored, ["use_all_labels", "evaluate.tuning_images", *of_rounds])
         ours, theirs = (e.model_dump(mode="json", exclude={"rounds", "sites"}) for e in (kept, stored))
         return kept if ours == theirs and not any(kept.rounds.conflicts()) else self
 
@@ -326,16 +336,6 @@ class Experiment(Frozen):
     def method_profile(self) -> MethodProfile:
         """The facts that its method states."""
         return profile_of(self.method.name)
-
-    @property
-    def switches(self) -> Switches:
-        """What its value of `defaults` changes."""
-        return Switches(self.defaults)
-
-    @property
-    def has_method_defaults(self) -> bool:
-        """Whether unset keys get the best values for the method, and each written value is used or refused."""
-        return self.switches.has_method_defaults
 
     @property
     def is_protected(self) -> bool:
@@ -363,15 +363,6 @@ class Experiment(Frozen):
         if self.privacy:
             return ("floor", "quorum")
         return ("floor",) if self.secure_aggregation else ()
-
-    def with_plain_defaults(self) -> Self:
-        """Return the same resolved run without the method's defaults, as releases before 0.29 know it."""
-        if not self.has_method_defaults:
-            return self
-        backbone = self.model.backbone
-        if backbone.name == "open_clip" and ("reduced_decoding", False) in backbone.params.items():
-            backbone = without_params(backbone, "reduced_decoding")
-        return with_values(self, {"defaults": PLAIN_DEFAULTS, "model.backbone": backbone})
 
     @property
     def is_logistic_on_labels(self) -> bool:
@@ -401,34 +392,6 @@ class Experiment(Frozen):
     def with_tuning_images(self, images: int | None) -> Self:
         """The experiment with this value for `evaluate.tuning_images`."""
         return with_values(self, {"evaluate.tuning_images": images})
-
-    @field_serializer("evaluate", mode="wrap")
-    def _keep_no_thresholds(self, evaluate: Evaluate, serialise: SerializerFunctionWrapHandler) -> object:
-        """Without the key, a file that is read again would get that default."""
-        values = serialise(evaluate)
-        return {"thresholds": False} | values if self.is_logistic_on_labels else values
-
-    @model_serializer(mode="wrap")
-    def _keep_what_is_off(self, serialise: SerializerFunctionWrapHandler, info: SerializationInfo) -> object:
-        """A dump leaves out newer keys while they are off. If it is read again, a method must not turn them on."""
-        values = serialise(self)
-        if not self.has_method_defaults or info.include or info.exclude:
-            return values
-        for path in self._keys_turned_on():
-            name, _, key = path.rpartition(".")
-            section, dumped = (getattr(self, name), values.get(name, {})) if name else (self, values)
-            if section is not None and (key in section.model_fields_set or not info.exclude_unset):
-                dumped[key] = getattr(section, key)
-        return values
-
-    def _keys_turned_on(self) -> Iterator[str]:
-        switches = self.switches
-        yield from _TURNED_ON_BY_METHODS
-        yield from (key for key in self.method_profile.settings if ".params." not in key)
-        yield from ("evaluate.noisy_scores",) if self.privacy and switches.has_noisy_scores else ()
-        yield from ("rounds.restart",) if switches.restarts_for_late_sites else ()
-        yield from ("rounds.short_tasks",) if switches.has_short_tasks else ()
-        yield from ("model.standardise", "evaluate.test_share") if switches.standardises else ()
 
     @field_validator("secure_aggregation", mode="before")
     @classmethod
@@ -463,6 +426,18 @@ class Experiment(Frozen):
             yield "evaluate.all_images needs `alone: false`, and takes no personal, score or thresholds"
 
 
+def _merged(asked: Any, stored: Any, path: str, written: frozenset[str]) -> Any:
+    """The asked value wherever a key is written, and the stored one elsewhere."""
+    if not any(f"{key}.".startswith(f"{path}.") for key in written):
+        return stored
+    if isinstance(asked, Frozen) and type(asked) is type(stored):
+        return asked.model_copy(update=_merged(vars(asked), vars(stored), path, written))
+    if isinstance(asked, dict) and isinstance(stored, dict):
+        merged = {key: _merged(asked.get(key), stored.get(key), f"{path}.{key}", written) for key in stored | asked}
+        return {key: value for key, value in merged.items() if value is not None or key in stored}
+    return asked
+
+
 def with_default(section: Section, key: str, value: object) -> Section:
     """The section with this value, unless it sets the key itself. The key still counts as unset."""
     if key in section.model_fields_set:
@@ -493,12 +468,12 @@ def with_unset(whole: Section, values: Mapping[str, object]) -> Section:
     return with_values(whole, values, only_unset=True)
 
 
-StoredExperiment = Annotated[Experiment, BeforeValidator(as_stored)]
-"""An experiment in stored JSON or in a message, which an earlier release may have written."""
+StoredExperiment = Annotated[Experiment, BeforeValidator(experiments.stored)]
+"""An experiment in stored JSON of any format."""
 
 
 class Setting(Frozen):
-    """The experiment as workers get it, with the classes and the backbone's fingerprint that the run has agreed on.
+    """What workers get: the stored experiment, and the classes and the backbone's fingerprint that were agreed on.
 
     Both are null in a `describe` task, which asks for them.
     split: the part of each image, in a simulation. earlier: the run that this one starts from.
@@ -529,22 +504,6 @@ class Setting(Frozen):
     def last_version(self) -> int:
         """The version with which the run ends, unless it stops earlier."""
         return self.first_version + self.experiment.rounds.versions
-
-    @field_serializer("experiment", mode="wrap")
-    def _omit_implied_defaults(self, experiment: Experiment, serialise: SerializerFunctionWrapHandler) -> object:
-        """Workers of release 0.3 do not know `defaults`. No worker needs to know how the run waits or ends.
-
-        `use_all_labels: auto` is `true` for them, until the run decides otherwise.
-        """
-        has_new_grace = experiment.switches.ends_solver_sooner and experiment.rounds.grace_factor
-        experiment = experiment.with_plain_defaults().with_all_labels(bool(experiment.use_all_labels))
-        rounds = experiment.rounds.for_workers().model_copy(update={"restart": experiment.may_restart})
-        if experiment.method_profile.is_solver:  # releases before 0.16 refuse any other value with it
-            grace_s = Rounds().grace_s if has_new_grace else rounds.grace_s  # a new default keeps a site's approval
-            rounds = rounds.model_copy(update={"server_lr": 1.0, "grace_s": grace_s})
-        values = serialise(experiment.model_copy(update={"rounds": rounds})).items()
-        omitted = ("pause_s",) if experiment.switches.names_defaults else ("pause_s", "defaults")
-        return {key: value for key, value in values if key not in omitted}
 
 
 class SiteData(Frozen):

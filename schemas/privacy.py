@@ -72,7 +72,7 @@ class Privacy(Frozen):
 
     epsilon: float = Field(ge=0.01, le=10_000)
     delta: float = Field(default=1e-5, ge=1e-15, le=0.1)
-    unit: Unit = "client"
+    unit: Literal["client", "image", "group"] = "client"
     clip: float = Field(default=0.1, ge=MIN_CLIP, le=MAX_CLIP)
     participations: int = Field(default=10, ge=1, le=MAX_PARTICIPATIONS)
     noise_multiplier: float | None = Field(default=None, ge=0.01, le=1e6)
@@ -113,7 +113,7 @@ class SecureAggregation(Frozen):
     """
 
     max_value: float = Field(default=8.0, ge=1e-9, le=1e9)
-    running_sum: bool = Field(default=False, exclude_if=operator.not_)
+    running_sum: bool = False
 
 
 class Enrolment(Frozen):

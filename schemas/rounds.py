@@ -1,9 +1,8 @@
 """The section `rounds` of an experiment."""
 
-import operator
 from collections.abc import Iterator, Sequence
 from math import ceil
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Literal, Self
 
 from pydantic import Field, PositiveFloat, PositiveInt, ValidationInfo, model_validator
 
@@ -50,12 +49,11 @@ def counts_for(clients: int, least: int = 1, *, spares_one: bool = True) -> dict
 class Rounds(Frozen):
     """When a round closes and which updates are aggregated (docs/rounds.md). Times are in seconds of the run's clock.
 
-    With `defaults: "0.39"`, the method replaces some of the defaults below; `quorate check FILE --verbose` shows yours.
+    The method replaces some of the defaults below; `quorate check FILE --verbose` shows yours.
     Unset `in_flight`, `quorum` and `floor` then follow the number of owners. A round asks all of
     them. Its quorum is three quarters of them, and its floor is half, both rounded up. With `min_updates` and no
     `privacy`, the quorum spares at least one owner if the floor allows it. A site counts as one owner, so several
-    owners at one site take turns unless you set `in_flight`. With older defaults, the counts follow the sites only if
-    none is set, and the run has `logistic` or `min_updates`.
+    owners at one site take turns unless you set `in_flight`.
 
     versions: the number of versions to commit. in_flight: the most owners that are asked at the same time.
     quorum: the number of updates that closes a round. floor: the fewest updates with which it may close at its
@@ -79,7 +77,7 @@ class Rounds(Frozen):
     clients_per_task: the most owners in one task. They share a variant and a site, and a worker may train them
     together. In a file with `device: cuda` the default is a quarter of in_flight, if the method trains them together.
     tolerance: end when the model has converged: the version with each live owner's last update has changed the model
-    by less than this. With `defaults: "0.39"`, `logistic` ends sooner beside a slow owner if it converges fast
+    by less than this. `logistic` ends sooner beside a slow owner if it converges fast
     (docs/reference/how-logistic-works.md). For FedCLIP's preset `narrow`, it bounds the error on the training
     images instead. Methods other than this and `logistic` make all versions.
     min_updates: how often each live owner must contribute to the run. If set, a slow owner has ten deadlines for a
@@ -91,11 +89,10 @@ class Rounds(Frozen):
     long tasks. The deadline does not cut it short. An owner that has already missed a round gets only `grace_s`.
     restart: for `fedclip` and `lora`. The ready sites train an early model without a slow one, and the training starts
     anew when that site is ready. The versions then count from there. If false, `lora` waits for a site that is still
-    encoding, and `fedclip` continues with that site later. It is on with `defaults: "0.39"`, if the run can spare a
+    encoding, and `fedclip` continues with that site later. It is on if the run can spare a
     site and has no `privacy`. With secure aggregation, it has no effect and gives a warning.
     short_tasks: an owner that would miss the grace period takes fewer local steps, but at least a fifth of them. It
-    needs `keep_latest`, and rounds that can go on without an owner. Such runs have it with sites and
-    `defaults: "0.39"`.
+    needs `keep_latest`, and rounds that can go on without an owner. Such runs have it with sites.
     """
 
     versions: int = Field(default=20, ge=0, le=99_999_999)
@@ -112,22 +109,13 @@ class Rounds(Frozen):
     retries: int = Field(default=3, ge=0, le=1_000_000)
     max_norm: PositiveFloat | None = None
     clients_per_task: int = Field(default=1, ge=1, le=MAX_CLIENTS_PER_TASK)
-    tolerance: float | None = Field(default=None, ge=0, le=1, exclude_if=operator.not_)
-    min_updates: int = Field(default=0, ge=0, le=1_000_000, exclude_if=operator.not_)
-    keep_latest: bool = Field(default=False, exclude_if=operator.not_)
-    grace_factor: float = Field(default=0.0, ge=0, le=1000, exclude_if=operator.not_)
-    task_s: float | None = Field(default=None, gt=0, le=LONGEST_TASK_S, exclude_if=operator.not_)
-    restart: bool = Field(default=False, exclude_if=operator.not_)
-    short_tasks: bool = Field(default=False, exclude_if=operator.not_)
-
-    @model_validator(mode="before")
-    @classmethod
-    def _raise_quorum_to_floor(cls, values: Any, info: ValidationInfo) -> Any:
-        """For programs that validate what `quorate.init` returns. The loader has a step for this, and reports it."""
-        match values:
-            case {"min_updates": int(least), "floor": int(floor), "quorum": int(quorum)} if least and floor > quorum:
-                return values if info.context == UNRESOLVED else {**values, "quorum": floor}
-        return values
+    tolerance: float | None = Field(default=None, ge=0, le=1)
+    min_updates: int = Field(default=0, ge=0, le=1_000_000)
+    keep_latest: bool = False
+    grace_factor: float = Field(default=0.0, ge=0, le=1000)
+    task_s: float | None = Field(default=None, gt=0, le=LONGEST_TASK_S)
+    restart: bool = False
+    short_tasks: bool = False
 
     @model_validator(mode="after")
     def _check_order(self, info: ValidationInfo) -> Self:
@@ -177,11 +165,6 @@ class Rounds(Frozen):
     def grace_after(self, quorum_s: float) -> float:
         """The grace period of a round whose quorum took so long."""
         return self.grace_s + self.grace_factor * quorum_s
-
-    def for_workers(self) -> Self:
-        """Without the keys on how the run waits and ends. No worker needs them, and older ones do not know them."""
-        unset = {"tolerance": None, "min_updates": 0, "keep_latest": False, "grace_factor": 0.0, "task_s": None}
-        return self.model_copy(update=unset | {"short_tasks": False})
 
     def working_s(self, images: int) -> float:
         """`slow_task_s` for a task that goes through so many images."""

@@ -23,7 +23,6 @@ from quorate.compute.tensors import Tensors, flatten
 from quorate.infra import logs
 from quorate.learning.method import SOLVER, Client, Update
 from quorate.learning.pipeline import encode_update
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 
 SLOW_S, GOES_AT_S = 6, 2.5
 """In simulated seconds, of which the other owners need one for a task."""
@@ -52,7 +51,7 @@ def main(images: Path, owner: str, methods: tuple[str, ...], split: bool) -> Non
         others = [f"{other}-0" for other in sites_in(images) if other != site][:2]
         Path("others.json").write_text(json.dumps(dict.fromkeys(others, SLOW_S)), encoding="utf-8")
         for method in methods:
-            experiment = quorate.init(images, method=method, defaults=NEWEST_DEFAULTS, verbose=False)
+            experiment = quorate.init(images, method=method, verbose=False)
             experiment["model"] |= {"standardise": False}
             cosines = [best_cosine(experiment | {"simulate": trouble}, owner) for trouble in troubles.values()]
             rows.append([method, *(f"{cosine:.2f}" for cosine in cosines)])

@@ -31,7 +31,6 @@ from quorate.learning.method import Examples
 from quorate.learning.methods._moments import symmetric
 from quorate.learning.retrieval import recalls
 from quorate.models._inner_blocks import inner_blocks
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.scores.retrieval import Recalls, RetrievalScores
 from quorate.workers.execution.targets import encode_captions, mean_rows
 
@@ -67,7 +66,7 @@ class Pairs:
             writer = csv.DictWriter(file, list(self.rows[0]))
             writer.writeheader()
             writer.writerows(row | {"split": splits[row["path"]]} for row in self.rows if row["path"] in splits)
-        values = quorate.init("pairs.csv", backbone=self.backbone, defaults=NEWEST_DEFAULTS, verbose=False)
+        values = quorate.init("pairs.csv", backbone=self.backbone, verbose=False)
         values["model"]["backbone"].setdefault("params", {}).update(self.params)
         return values
 

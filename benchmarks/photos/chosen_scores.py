@@ -18,7 +18,6 @@ from quorate.data.selection import ACTIVE, RANDOM
 from quorate.infra import logs
 from quorate.learning.active.archive import NO_LABEL, Archive
 from quorate.learning.active.choice import next_images
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 
 BATCH = 25
 RANDOM_PER_BATCH = 5
@@ -71,7 +70,7 @@ def _write(file: str, photos: Photos, selection: dict[int, str]) -> None:
 
 def _score_and_truth(name: str, seed: int) -> tuple[float, float]:
     experiment = {
-        "name": name, "seed": seed, "defaults": NEWEST_DEFAULTS, "method": "logistic",
+        "name": name, "seed": seed, "method": "logistic",
         "data": {"name": "csv", "params": {"file": f"{name}.csv"}}, "model": {"backbone": SIGLIP.model_dump()},
         "evaluate": {"alone": False, "personal": False},
     }  # fmt: skip

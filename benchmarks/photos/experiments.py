@@ -13,7 +13,6 @@ from typing import Any
 
 import quorate
 from quorate.api.functions import read
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.rounds import counts_for
 
@@ -80,7 +79,7 @@ ON_SETS: dict[str, Callable[[Sequence[Path]], Iterator[Cell]]] = {
 @cache
 def written(folder: Path) -> Changes:
     """What the command `quorate init` writes today."""
-    return quorate.init(folder, defaults=NEWEST_DEFAULTS, verbose=False)
+    return quorate.init(folder, verbose=False)
 
 
 @cache

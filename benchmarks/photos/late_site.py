@@ -28,7 +28,6 @@ from quorate.learning.method import Client, Update
 from quorate.learning.pipeline import encode_update
 from quorate.learning.training import accuracy
 from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.experiment import Data
 from quorate.schemas.messages import ALL
 from quorate.schemas.run_records import Event
@@ -102,7 +101,7 @@ def run_sites(images: Path, method: str, late: str | None = None, slow: str | No
     The late site encodes for minutes. The slow one needs SLOWER_BY seconds for a whole task, and the others one.
     The run has masks unless a site is late, because a masked start would wait for it.
     """
-    sites, written = sites_in(images), quorate.init(images, method=method, defaults=NEWEST_DEFAULTS, verbose=False)
+    sites, written = sites_in(images), quorate.init(images, method=method, verbose=False)
     del written["data"]
     rounds = {} if late or slow else {"quorum": len(sites), "floor": len(sites)}
     written |= {"sites": sites, "secure_aggregation": not late, "rounds": rounds, "evaluate": UNSCORED}

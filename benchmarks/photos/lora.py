@@ -16,7 +16,6 @@ import yaml
 import quorate
 from benchmarks.photos.experiments import LAST_ONLY
 from quorate.infra import logs
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.names import reading
 
 FOLDER = click.Path(file_okay=False, resolve_path=True, path_type=Path)
@@ -36,9 +35,7 @@ def main(images: Path, out: Path, **options: Any) -> None:
     outside = copy_half(images, out / "images", options["half"], options["without"], options["most"])
     with chdir(out):
         for method, changes in ("logistic", {}), ("lora", yaml.safe_load(options["changes"])):
-            written = quorate.init(
-                "images", method=method, backbone=options["backbone"], defaults=NEWEST_DEFAULTS, verbose=False
-            )
+            written = quorate.init("images", method=method, backbone=options["backbone"], verbose=False)
             began = time.process_time()
             result = quorate.run(written | {"name": method, "evaluate": LAST_ONLY} | changes, verbose=False)
             minutes = round((time.process_time() - began) / 60, 1)

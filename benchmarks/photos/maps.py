@@ -41,7 +41,6 @@ from benchmarks.photos.lora import FOLDER
 from quorate.infra import logs
 from quorate.learning.inference.heat_maps import Mapper
 from quorate.reports.html.map_pictures import pictures_of
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 
 Array = npt.NDArray[Any]
 CRACKED, MARKED = "cracked surface", "monocyte"
@@ -78,7 +77,7 @@ def main(sets: Path, forest: Path, out: Path, methods: tuple[str, ...], **option
     with chdir(out):
         for method in methods:
             for (folder, name), some in trials.items():
-                written = quorate.init(folder, method=method, defaults=NEWEST_DEFAULTS, verbose=False)
+                written = quorate.init(folder, method=method, verbose=False)
                 changes = {"evaluate": LAST_ONLY} | yaml.safe_load(options["changes"])
                 result = quorate.run(written, name=f"{folder}-{method}", verbose=False, **changes)
                 click.echo(json.dumps({"method": method, "images": name, "count": len(some)} | measure(result, some)))

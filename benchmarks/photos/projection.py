@@ -37,7 +37,6 @@ from quorate.learning.pipeline import encode_update
 from quorate.learning.standardised import EMBEDDING_SHARE, Standardiser
 from quorate.learning.unit_length import unit_parts
 from quorate.orchestrator.engine.effects.running_sum import RunningSum
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 
 SGD = {"optimiser": "sgd", "lr": 0.025, "weight_decay": 0}
 CASES: dict[str, tuple[str, Changes]] = {
@@ -113,7 +112,7 @@ def _thinned(images: Path, per_class: int | None, to: Path) -> Path:
 def _experiment(images: Path, case: str, backbone: str | None, *, has_masks: bool) -> Changes:
     method, params = CASES[case]
     backbone = backbone or ("small" if method == "lora" else None)
-    written = quorate.init(images, method=method, backbone=backbone, defaults=NEWEST_DEFAULTS, verbose=False)
+    written = quorate.init(images, method=method, backbone=backbone, verbose=False)
     return written | {"method": {"name": method, "params": params}, "secure_aggregation": has_masks}
 
 

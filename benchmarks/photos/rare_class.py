@@ -22,7 +22,6 @@ from benchmarks.photos.experiments import LAST_ONLY
 from quorate.infra import logs, settings
 from quorate.learning.inference.adapter_file import Adapter, of_group, read_adapter
 from quorate.learning.inference.classifier import classifier
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.messages import VISITORS
 from quorate.schemas.names import reading
 
@@ -52,7 +51,7 @@ def measure(files: list[Path], rare: str, method: str, **changes: Any) -> dict[s
     """Return how far the reported accuracies are off, and each model's recall of the rare class."""
     sizes = {file.parent.name: COMMON for file in files} | {rare: RARE}
     fresh = _deal(files, sizes, Random(rare))
-    experiment = quorate.init("images", method=method, defaults=NEWEST_DEFAULTS, verbose=False)
+    experiment = quorate.init("images", method=method, verbose=False)
     result = quorate.run(experiment | {"evaluate": LAST_ONLY}, verbose=False, **changes)
     report, model = result.details, read_adapter(result.adapter_file)
     assert report.overall and report.visitors and report.accuracy.mean is not None

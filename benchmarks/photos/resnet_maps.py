@@ -27,7 +27,6 @@ from benchmarks.photos.maps import Array, Trial, patches_of
 from quorate.infra import logs
 from quorate.learning.inference.heat_maps import Mapper
 from quorate.models._patch_weights import is_coarse
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 
 SIDE, TRAINED = 128, 120
 TASKS = ("fixed", "moving", "stamp")
@@ -51,7 +50,7 @@ def main(sets: Path, out: Path, tasks: tuple[str, ...], backbone: str, method: s
     with chdir(out):
         for task in tasks:
             table = save(drawn[task][:TRAINED], Path(task))
-            written = quorate.init(table, backbone="small", method=method, defaults=NEWEST_DEFAULTS, verbose=False)
+            written = quorate.init(table, backbone="small", method=method, verbose=False)
             result = quorate.run(written, name=task, model=model, evaluate=LAST_ONLY, verbose=False)
             click.echo(json.dumps({"task": task} | hits(result, trials(drawn[task][TRAINED:]))))
 

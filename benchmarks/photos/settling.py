@@ -35,7 +35,6 @@ from benchmarks.photos.late_site import SITES, UNSCORED, with_enough_sites
 from benchmarks.stragglers.cases import SLOWER_BY
 from benchmarks.stragglers.federation import sites_in
 from quorate.infra import logs
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.names import reading
 from quorate.schemas.report import Report
 
@@ -76,7 +75,7 @@ def main(
             yield from with_slow_owners(with_enough_sites(images), keys, method, slow, has_class=own_class)
             return
         with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
-            experiment = quorate.init(images, method=method, defaults=NEWEST_DEFAULTS, verbose=False)
+            experiment = quorate.init(images, method=method, verbose=False)
             yield from measure(partial(_run, experiment | {"evaluate": LAST_ONLY}, **keys))
 
     rows = {}
@@ -128,7 +127,7 @@ def with_slow_owners(images: Path, changes: Changes, method: str, turns: int, *,
             for file in set(files).difference(outside):
                 _copy(file, Path("images", owner_of[file], file.parent.name, f"{file.parts[-3]}-{file.name}"))
             Path("trace.json").write_text(json.dumps({f"{slow}-0": SLOWER_BY}), encoding="utf-8")
-            experiment = quorate.init("images", method=method, defaults=NEWEST_DEFAULTS, verbose=False) | SLOW_RUN
+            experiment = quorate.init("images", method=method, verbose=False) | SLOW_RUN
             for arm, rounds in {"": {}, ", synchronous": {"quorum": len(owners), "floor": len(owners)}}.items():
                 result, hits = quorate.run(experiment, verbose=False, rounds=rounds, **changes), defaultdict(list)
                 for file, answer in zip(outside, result.predict(outside), strict=True):

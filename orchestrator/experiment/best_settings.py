@@ -1,4 +1,4 @@
-"""The best settings of each method. Since `defaults: "0.29"`, they are the defaults of an experiment.
+"""The best settings of each method. They are the defaults of an experiment.
 
 They follow from the method's profile, and are for a run without protection. `resolution` then drops those that the rest
 of the experiment rules out.
@@ -23,16 +23,16 @@ PROPORTIONAL_GRACE = {"rounds.grace_s": 0.1, "rounds.grace_factor": 1.0}
 
 NARROW_GATE = {f"method.params.{name}": value for name, value in NARROW_PARAMS.items()}
 NARROW_ENDING = {"rounds.tolerance": 0.015, "rounds.min_updates": 6}
-"""What FedCLIP's preset `narrow` adds since the defaults of 0.31: it ends when it has learned its training images."""
+"""What FedCLIP's preset `narrow` adds: it ends when it has learned its training images."""
 
 TEST_SHARE = {"evaluate.test_share": 0.125}
 """For methods that choose nothing on validation images."""
 
 STANDARDISED = {"model.standardise": True, "model.inner_blocks": True}
-"""Since the defaults of 0.36, for the methods with that trait. See docs/photos.md."""
+"""For the methods with that trait. See docs/photos.md."""
 
 CAPTION_STEPS = {"method.params.lr": 3e-4}
-"""For a linear adapter on captions, since the defaults of 0.38. A named learning rate also turns its SGD into AdamW."""
+"""For a linear adapter on captions. A named learning rate also turns its SGD into AdamW."""
 
 TUNING_IMAGES = 512
 
@@ -105,7 +105,7 @@ def best_counts(
 
 
 def private_counts(counts: dict[str, int], *, shares_noise: bool) -> dict[str, int]:
-    """Return the counts for a private run, since the defaults of 0.32. No site then spends its budget alone.
+    """Return the counts for a private run. No site then spends its budget alone.
 
     Shares of the noise must suffice in a sum of `floor`. Sparing a fifth of the owners adds at most 12 % of noise.
     """

@@ -12,14 +12,13 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.spelling import with_params
 from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Experiment, with_values
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.input_parsing import parse_input
 
 
 def with_defaults(plan: Plan) -> dict[str, Any]:
     """The experiment as a document that has every key and every parameter with the value in force."""
-    backbone = plan.experiment.model.backbone
-    experiment = with_values(plan.experiment, {"model.backbone": backbone})  # `with_params` leaves an unset one alone
+    experiment = plan.experiment
     spelled_out = with_params(experiment, lambda plugin, choice, _: _params(plugin, choice, experiment))
     document: dict[str, Any] = _plain(spelled_out, experiment)
     params, recipe = document["method"]["params"], getattr(plan.method, "recipe", None)
@@ -44,14 +43,14 @@ def _steps_in_force(params: AutoSteps, experiment: Experiment) -> dict[str, obje
 
 
 def _plain(value: Any, experiment: Experiment, key: str = "") -> Any:
-    """A value for YAML. Unlike `model_dump`, it keeps the fields that stored files omit while they are the default."""
+    """A value for YAML. Unlike `model_dump`, it spells out adapters, automatic steps and the data."""
     if isinstance(value, Choice) and key == "adapter" and value.name in plugins.names(FAMILIES[key]):
         adapter = plugins.plugin_class(FAMILIES[key], value.name)
         return {"name": value.name, "params": _params(adapter, value, experiment)}
     if isinstance(value, AutoSteps):
         value = dict(value) | _steps_in_force(value, experiment)
     if isinstance(value, BaseModel | dict):
-        return {name: _plain(inner, experiment, name) for name, inner in dict(value).items()}
+        return {name: _plain(inner, experiment, name) for name, inner in dict(value).items() if name != "legacy"}
     if isinstance(value, list | tuple):
         return [_plain(inner, experiment) for inner in value]
     return to_jsonable_python(value, fallback=str)

@@ -59,17 +59,6 @@ class Draft:
         """Whether the value comes from `--set`, or from an argument in Python."""
         return is_within(key, self.document.changed())
 
-    def is_chosen(self, key: str) -> bool:
-        """Whether a key is written for this method and this aggregator.
-
-        With older defaults, an override of either plugin may replace keys of the file that were meant for another.
-        """
-        has_other_plugin = self.is_overridden("method.name") or self.is_overridden("aggregator.name")
-        if self.experiment.has_method_defaults or not has_other_plugin:
-            return self.is_written(key)
-        is_changed = self.is_overridden(key) or any(is_within(path, [key]) for path in self.document.changed())
-        return is_changed and self.is_written(key)
-
 
 @dataclass(frozen=True)
 class Change:

@@ -8,13 +8,11 @@ from collections.abc import Iterator
 from quorate.infra import plugins
 from quorate.learning.linear.visitors import can_mix
 from quorate.learning.method import Traits
-from quorate.learning.orchestrator_plugins import Aggregator
 from quorate.learning.privacy.adaptive_head import FEWEST_ROUNDS
 from quorate.orchestrator.experiment import presets, starting_model
 from quorate.orchestrator.experiment.adjustments import first_reason
 from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Conflict, Draft, Note, Respelling, with_rounds
 from quorate.orchestrator.experiment.inherited_params import inheriting
-from quorate.orchestrator.experiment.older_files import IsChosen
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.straggler_policy import against_latest_models
 from quorate.schemas.base import Choice
@@ -39,7 +37,7 @@ GPU_TASKS = 4
 def inherit_from_earlier_model(draft: Draft) -> Iterator[Change]:
     """Take its prompts, its fit, its inner blocks and the parameters of its model. Raises ConfigError."""
     e, backbone = draft.experiment, draft.experiment.model.backbone
-    if e.start_from is None or not e.switches.inherits_from_earlier_model:
+    if e.start_from is None:
         return
     facts = starting_model.read(e.start_from).facts
     inputs = {"model.inner_blocks": facts.inner_blocks, "model.standardise": facts.standardised}
@@ -53,8 +51,7 @@ def inherit_from_earlier_model(draft: Draft) -> Iterator[Change]:
 def withhold_class_counts(draft: Draft) -> Iterator[Change]:
     """A private run has no counts by class, unless it asks for them or needs them, or is only simulated."""
     e = draft.experiment
-    is_simulated = e.data and e.switches.shows_simulated_class_counts
-    if e.privacy and e.switches.withholds_private_class_counts and not (e.evaluate.counts_validation or is_simulated):
+    if e.privacy and not (e.evaluate.counts_validation or e.data):
         yield Change(with_unset(e, {"evaluate.per_class": False}), "the privacy budget does not cover counts by class")
 
 
@@ -91,7 +88,7 @@ def following_unit(experiment: Experiment) -> Experiment:
         method = Choice(name=other, params=method.params)
     privacy = with_default(privacy, "participations", min(max(1, experiment.rounds.versions), MAX_PARTICIPATIONS))
     has_time = min(experiment.rounds.versions, privacy.participations) >= FEWEST_ROUNDS
-    if profile_of(method.name).has_adaptive_head and experiment.switches.has_adaptive_head and has_time:
+    if profile_of(method.name).has_adaptive_head and has_time:
         method = Choice(name=method.name, params={"adaptive": True} | method.params)
     return experiment.model_copy(update={"method": method, "privacy": privacy})
 
@@ -117,7 +114,6 @@ def against_all_labels(experiment: Experiment, traits: Traits) -> tuple[str, str
         "evaluate.patience needs validation images": spec.patience,
         "evaluate.thresholds: true needs validation images": spec.thresholds is True,
         "evaluate.all_images trains nothing": spec.all_images,
-        'defaults: "0.3" keeps the split of that release': not experiment.switches.keeps_copies_together,
         "privacy allows it only per image or group, with logistic": privacy
         and not (privacy.is_per_unit and traits.clips),
         "with privacy, evaluate.error_rate needs validation images": privacy and spec.error_rate,
@@ -159,23 +155,10 @@ def drop_zero_shot(draft: Draft) -> Iterator[Change]:
         yield Change(unmixed(e), f"method {e.method.name} has no single model on frozen features to mix it into")
 
 
-def keep_exact_numbers(draft: Draft) -> Iterator[Change]:
-    """See `fitting_codec`."""
-    e = draft.experiment
-    lossless = plugins.load(FAMILIES["codec"], e.codec).lossless
-    codec = fitting_codec(e, draft.method.traits, draft.is_chosen, lossless=lossless)
-    yield Change(e.model_copy(update={"codec": codec}), f"method {e.method.name} sends exact numbers")
-
-
-def fitting_codec(experiment: Experiment, traits: Traits, is_chosen: IsChosen, *, lossless: bool) -> Choice:
-    """The experiment's codec, or `raw` if it would change numbers that must arrive exactly."""
-    return experiment.codec if traits.lossy or lossless or is_chosen("codec") else Choice(name="raw")
-
-
 def inspect_tower(draft: Draft) -> Iterator[Change]:
     """Set the backbone's `inspect_tower` if its inner blocks or int8 need that.
 
-    Sites before release 0.17 refuse the key, so a run with sites only inherits it from the model that it starts from.
+    The coordinator may lack the weights, so a run with sites only inherits it from the model that it starts from.
     """
     e, backbone = draft.experiment, draft.experiment.model.backbone
     is_wanted = e.model.inner_blocks or backbone.params.get("precision") == "int8"
@@ -196,27 +179,21 @@ def pool_owners(draft: Draft) -> Iterator[Change]:
 
 def fit_server_lr(draft: Draft) -> Iterator[Change]:
     """See `Traits.fast_server_lr`."""
-    yield Change(with_server_lr(draft.experiment, draft.method.traits), "the solver converges sooner with longer steps")
-
-
-def with_server_lr(experiment: Experiment, traits: Traits) -> Experiment:
-    """Return the experiment with the method's default for `server_lr`."""
-    if traits.fast_server_lr and experiment.rounds.tolerance is not None and experiment.model.inner_blocks:
-        return with_unset(experiment, {"rounds.server_lr": traits.fast_server_lr})
-    return experiment
+    e, server_lr = draft.experiment, draft.method.traits.fast_server_lr
+    if server_lr and e.rounds.tolerance is not None and e.model.inner_blocks:
+        yield Change(with_unset(e, {"rounds.server_lr": server_lr}), "the solver converges sooner with longer steps")
 
 
 def fit_staleness(draft: Draft) -> Iterator[Change]:
-    """See `with_staleness`."""
-    fitted = with_staleness(draft.experiment, draft.method.traits, draft.aggregator, draft.is_chosen)
-    yield Change(fitted, "late updates count in full with this method, aggregator and round rule")
+    """Give the defaults for how late an update may be, and for its discount."""
+    yield Change(_with_staleness(draft), "late updates count in full with this method, aggregator and round rule")
 
 
-def with_staleness(experiment: Experiment, traits: Traits, aggregator: Aggregator, is_chosen: IsChosen) -> Experiment:
-    """Return the experiment with the defaults for how late an update may be, and for its discount."""
+def _with_staleness(draft: Draft) -> Experiment:
+    experiment, traits = draft.experiment, draft.method.traits
     rounds = experiment.rounds
-    discounts = traits.discounted and aggregator.discounts and not rounds.keep_latest
-    if rounds.max_staleness and not discounts and not is_chosen("rounds.staleness"):
+    discounts = traits.discounted and draft.aggregator.discounts and not rounds.keep_latest
+    if rounds.max_staleness and not discounts and not draft.is_written("rounds.staleness"):
         experiment = with_rounds(experiment, staleness=Constant(name="constant"))
     if "max_staleness" in rounds.model_fields_set:
         return experiment

@@ -6,7 +6,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from quorate.learning.model_design import designs, of_adapter, params_of
-from quorate.schemas.base import Choice, CompletedChoice, Frozen
+from quorate.schemas.base import Choice, Frozen
 from quorate.schemas.errors import PluginError
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.presets import has_narrow_preset
@@ -21,11 +21,11 @@ def inheriting(method: Choice, earlier: Choice) -> Choice:
         return method
     try:
         params = method.params | _inherited(method, earlier)
-        completed = CompletedChoice(name=method.name, params=params, written=method)
+        completed = Choice(name=method.name, params=params)
         designs(completed)
     except (PluginError, ValidationError):  # the plan reports a wrong method, and the run one that does not fit
         return method
-    return method if params == method.params else completed
+    return completed
 
 
 def _inherited(method: Choice, earlier: Choice) -> dict[str, Any]:

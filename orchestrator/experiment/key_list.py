@@ -39,7 +39,6 @@ required:
 
 ```yaml
 name: images
-defaults: "0.39"
 data: {name: folder, params: {root: images}, partition: {name: by_domain}}
 model: {backbone: google/siglip-base-patch16-224}
 method: {name: fedclip, params: {epochs: 5}}
@@ -54,7 +53,7 @@ rounds: {versions: 10}
 
 ## Defaults
 
-`quorate init` writes `defaults: "0.39"`, and then only what you decide: data, backbone, method and protection. Each key
+`quorate init` writes only what you decide: data, backbone, method and protection. Each key
 that you leave out gets the best value for the method, or else the *plain* default from the tables of keys below. So
 editing `method`, passing `--set method=fedclip` and running `init --method fedclip` give the same run.
 
@@ -71,9 +70,7 @@ rounds.tolerance is 0.05, but method fedavg always makes all versions; leave it 
 A value that equals the plain default is never said to have no effect. Some values can only be judged once the
 model is built or the owners have answered, such as the parameters of an optimiser. These get a warning instead.
 
-A file without `defaults` gets the plain defaults, which are weaker on photographs. `check`, `run` and `submit` warn of
-each of its values that is changed or has no effect. You can [move it](../upgrade.md#move-a-file-to-the-new-defaults) to
-the new defaults.
+A run stores its experiment with every key, and keeps these values to its end.
 """
 
 _END = """\

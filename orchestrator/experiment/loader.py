@@ -16,6 +16,7 @@ from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import UNRESOLVED
 from quorate.schemas.errors import ConfigError, Conflicts
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.migrations import experiments
 from quorate.schemas.validation_errors import parse, shorten
 
 
@@ -33,6 +34,7 @@ def resolve_file(path: Path, overrides: Iterable[str] = ()) -> Resolved:
 
 def resolve_document(document: Document, folder: Path) -> Resolved:
     """The same for a document. folder: where its relative paths start. Raises ConfigError, PluginError."""
+    document.values, notes = experiments.written(document.values)
     refuse_misplaced(document)
     experiment = parse(Experiment, document.values, document.place, document.written, UNRESOLVED)
     for key in ("privacy", "secure_aggregation"):  # to YAML this is null, which would turn the protection off
@@ -40,7 +42,8 @@ def resolve_document(document: Document, folder: Path) -> Resolved:
             hint = "see " + Command("list", key).quoted
             raise ConfigError(f"{document.place((key,))}: {key} has no value", hint=hint)
     written = frozenset(key for key, _ in leaves(experiment, only_set=True))
-    return run_steps(Draft(experiment, document, folder, written))
+    resolved = run_steps(Draft(experiment, document, folder, written))
+    return Resolved(resolved.experiment, (*notes, *resolved.notes))
 
 
 def read_experiment(path: Path, overrides: Iterable[str] = ()) -> Experiment:

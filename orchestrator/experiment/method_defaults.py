@@ -1,4 +1,4 @@
-"""The step that gives each unset key the best value for the method, with the defaults of 0.29 or later."""
+"""The step that gives each unset key the best value for the method."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -30,11 +30,9 @@ from quorate.orchestrator.experiment.best_settings import (
     private_counts,
 )
 from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note
-from quorate.orchestrator.experiment.older_files import named_owners
 from quorate.orchestrator.experiment.presets import is_narrow
 from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
 from quorate.schemas.base import Choice
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, with_unset
 from quorate.schemas.method_profile import profile_of
@@ -44,16 +42,11 @@ from quorate.schemas.rounds import COUNTS, Rounds
 def fill_in(draft: Draft) -> Iterator[Change | Conflict | Note]:
     """Take the values of `best_settings`. For a simulation, this lists the images and counts their owners."""
     e = draft.experiment
-    if not e.has_method_defaults:
-        if e.method_profile.tunes_tower and not e.rounds.task_s:
-            lacks = f"method {e.method.name} lacks its augmentation, its split and its long deadlines"
-            yield Note(f'{lacks} (add `defaults: "{NEWEST_DEFAULTS}"`)')
-        return
     plain_form = e.method_profile.private_form_of
     method = Choice(name=plain_form) if plain_form and e.privacy else e.method  # either name gives the same run
     averages = draft.method.averages_models
     setup = Setup(method, averages, e.model.backbone, e.objective, _size(e), bool(e.sites))
-    if e.secure_aggregation and averages and not e.privacy and e.switches.has_running_sum:
+    if e.secure_aggregation and averages and not e.privacy:
         e = with_unset(e, {"secure_aggregation.running_sum": True})
         draft = replace(draft, experiment=e)
     counts = {f"rounds.{key}": count for key, count in _counts(draft, setup).items()}
@@ -65,9 +58,7 @@ def fill_in(draft: Draft) -> Iterator[Change | Conflict | Note]:
 def fit_narrow_gate(draft: Draft) -> Iterator[Change]:
     """Add the settings of FedCLIP's preset `narrow`, once it is certain that the run has it."""
     e = draft.experiment
-    if not (
-        e.switches.fits_narrow_gate and e.method_profile.has_narrow_gate and is_narrow(e.method) and e.rounds.versions
-    ):
+    if not (e.method_profile.has_narrow_gate and is_narrow(e.method) and e.rounds.versions):
         return
     e = with_unset(e, NARROW_GATE)
     if e.method.params["track_error"]:
@@ -78,7 +69,7 @@ def fit_narrow_gate(draft: Draft) -> Iterator[Change]:
 def fit_to_standardised(draft: Draft) -> Iterator[Change]:
     """Add the method's parameters for standardised features, once it is certain that the run has them."""
     e = draft.experiment
-    if not (e.model.standardise and e.switches.standardises):
+    if not e.model.standardise:
         return
     best = e.method_profile.standardised_params
     if e.start_from:  # the form of the model follows the earlier run
@@ -100,15 +91,24 @@ def _with_params(experiment: Experiment, params: Mapping[str, Any]) -> Experimen
 
 def _size(experiment: Experiment) -> Size:
     if experiment.data is None:
-        return Size(owners=named_owners(experiment))
-    independent = bool(experiment.unit_privacy and experiment.switches.fits_private_rounds)
+        return Size(owners=_named_owners(experiment))
+    independent = bool(experiment.unit_privacy)
     try:
         images = read_images(experiment.data, settings.read().cache)
         owners = owners_of(images, experiment.data, seed=experiment.seed, independent=independent).clients.values()
     except (ConfigError, DataError):  # the check of the data reports it, unless only the workers have them
-        return Size(owners=named_owners(experiment))
+        return Size(owners=_named_owners(experiment))
     parts = (owner.parts.without_val() if independent else owner.parts for owner in owners)
     return Size(sum(len(own.train) > 0 for own in parts), len(images), len(images.classes))
+
+
+def _named_owners(experiment: Experiment) -> int:
+    """How many sites or simulated clients the experiment names; 0 if only the data can tell."""
+    if experiment.data is None:
+        return len(experiment.sites or ())
+    partition = experiment.data.partition
+    clients = partition.params.get("clients") if partition else None
+    return clients if isinstance(clients, int) else 0
 
 
 def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
@@ -117,7 +117,7 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
         best.pop("evaluate.personal", None)
     if best.get("use_all_labels") is False and (experiment.start_from or experiment.privacy):
         best["use_all_labels"] = "auto"  # the size may not matter then, see `fold_rules.against_auto`
-    best |= _of_switches(draft, setup)
+    best |= _of_run(draft, setup)
     if draft.is_written("rounds.grace_s"):  # then it is the whole grace period
         best.pop("rounds.grace_factor", None)
     if experiment.start_from:
@@ -127,23 +127,22 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
     return best
 
 
-def _of_switches(draft: Draft, setup: Setup) -> dict[str, Any]:
-    e, switches = draft.experiment, draft.experiment.switches
-    best: dict[str, Any] = {}
-    if switches.has_fast_attention and e.method_profile.has_fast_attention:
+def _of_run(draft: Draft, setup: Setup) -> dict[str, Any]:
+    """The best values that depend on the protection, the sites or the loaded method."""
+    e = draft.experiment
+    best: dict[str, Any] = {"rounds.restart": not e.secure_aggregation}  # `unused_keys` takes it back if it is needless
+    if e.method_profile.has_fast_attention:
         best["method.params.fast_attention"] = True
-    if switches.has_noisy_scores and e.privacy:
+    if e.privacy:
         best["evaluate.noisy_scores"] = True
-    if switches.restarts_for_late_sites:
-        best["rounds.restart"] = not e.secure_aggregation  # `unused_keys` takes it back if it is needless
-    if switches.has_short_tasks and e.sites:
+    if e.sites:
         best["rounds.short_tasks"] = True
     suits_opening = setup.is_published and e.objective == "single_label"
-    if switches.standardises and suits_opening and _asks_for_opening(draft.method.unwrapped):
+    if suits_opening and _asks_for_opening(draft.method.unwrapped):
         best |= STANDARDISED | ({} if e.privacy else TEST_SHARE)
-    if switches.ends_solver_sooner and e.method_profile.is_solver and not e.privacy:
+    if e.method_profile.is_solver and not e.privacy:
         best |= FEWER_UPDATES | (PROPORTIONAL_GRACE if e.sites else {})
-    if switches.suits_captions and e.objective == "captions" and _has_default_steps(draft.method, e.method):
+    if e.objective == "captions" and _has_default_steps(draft.method, e.method):
         best |= CAPTION_STEPS
     return best
 
@@ -180,7 +179,7 @@ def _counts(draft: Draft, setup: Setup) -> dict[str, int]:
         asked = min(asked, MAX_IN_FLIGHT)
     has_masks, has_privacy = bool(e.secure_aggregation), bool(e.privacy)
     best = best_counts(setup, asked, has_masks=has_masks, has_privacy=has_privacy, has_running_sum=e.has_running_sum)
-    if e.privacy and e.switches.fits_private_rounds:
+    if e.privacy:
         best = private_counts(best, shares_noise=has_masks and e.privacy.is_per_unit)
     highest_floor = written.get("quorum", asked)
     floor = written.get("floor", max(min(best["floor"], highest_floor), draft.aggregator.least))

@@ -6,7 +6,6 @@ from functools import cached_property
 from typing import Any, Literal, Self
 
 from quorate.infra import plugins
-from quorate.learning.class_texts import REAL_CLIP
 from quorate.learning.method import Method
 from quorate.learning.methods._penalised import PenalisedTraining
 from quorate.learning.opening import load_method
@@ -98,8 +97,8 @@ class Plan:
 
     @property
     def moving_averages(self) -> tuple[str, ...]:
-        """The method's, if the run treats them as such. They are then what its `model_change` reads."""
-        return self.method.traits.moving_averages if self.experiment.switches.tolerates_slow_tasks else ()
+        """The method's. They are what its `model_change` reads."""
+        return self.method.traits.moving_averages
 
     def base_weight(self, tensor: str) -> float:
         """How much a stale model keeps of the difference between its base and the current version, in one tensor.
@@ -138,11 +137,9 @@ class Plan:
 
     @property
     def warnings(self) -> list[str]:
-        """Of a backbone that is `tiny` only because the experiment names none, and of parameters without effect."""
-        model, data, found = self.experiment.model, self.experiment.data, []
-        if "backbone" not in model.model_fields_set and not (data and data.name == "shapes"):
-            found += [f"no backbone is named, so this is `tiny`, a toy that knows only drawn shapes: write {REAL_CLIP}"]
-        found += under("method.params", own_warnings(self.method, "param_warnings", self.experiment))
+        """Of parameters and keys without effect."""
+        model = self.experiment.model
+        found = list(under("method.params", own_warnings(self.method, "param_warnings", self.experiment)))
         found += under("method.params", [*self._weight_warnings(), *self._subclass_warnings()])
         if self.versions == 1 and (model.standardise or self.experiment.method_profile.sums_validation_images):
             found += ["the opening round takes the only version, so the model learns nothing (raise rounds.versions)"]

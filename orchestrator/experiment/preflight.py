@@ -18,7 +18,7 @@ from quorate.data.public_images import public_warnings, read_public, require_eno
 from quorate.data.splitting import owners as data_owners
 from quorate.data.splitting.label_records import changed_labels, relabelled_since
 from quorate.data.splitting.owners import Owners
-from quorate.data.splitting.run_split import Splitter, as_in_0_3
+from quorate.data.splitting.run_split import Splitter, ignoring_copies
 from quorate.data.splitting.split_records import require_known
 from quorate.infra.disk.file_status import exists
 from quorate.infra.object_store.blobs import BlobStore
@@ -262,7 +262,7 @@ def read_data(experiment: Experiment, environment: Settings) -> tuple[Images, Ow
         sites = ", ".join(experiment.sites or ())
         raise ConfigError(f"the data are at {sites} and can only be checked there", hint=Command("check", "site.yaml"))
     images = data_owners.read_images(experiment.data, environment.cache)
-    images = with_copies(images, environment.cache) if experiment.switches.keeps_copies_together else as_in_0_3(images)
+    images = ignoring_copies(images) if "split" in experiment.legacy else with_copies(images, environment.cache)
     splitter = Splitter.of(experiment, experiment.data)
     owners = splitter.owners(images, splitter.decide(images)[0] if splitter.cross_validates else None)
     owners.check_objective(experiment.objective)

@@ -18,7 +18,7 @@ def match_method(draft: Draft) -> Iterator[Change]:
     e, name = draft.experiment, draft.experiment.method.name
     if is_narrow(e.method) and "preset" not in plugins.plugin_class(FAMILIES["method"], name).Params.model_fields:
         yield Change(without_preset(e), f"method {name} has no preset narrow")
-    elif e.has_method_defaults and e.method_profile.has_narrow_gate and any(map(e.method.params.get, NARROW_PARAMS)):
+    elif e.method_profile.has_narrow_gate and any(map(e.method.params.get, NARROW_PARAMS)):
         yield Change(with_unset(e, {"method.params.preset": "narrow"}), "only that preset has these parameters")
 
 

@@ -70,7 +70,7 @@ def privacy_warnings(plan: Plan) -> Iterator[str]:
     if budget and len(plan.experiment.sites or ()) == 1 and budget.spec.is_per_unit:
         yield "the only site spends its privacy budget on a model of its own images (add a site)"
     if budget and budget.spec.is_per_unit:
-        if plan.experiment.switches.fits_private_rounds and 0 < plan.versions < FEW_VERSIONS:
+        if 0 < plan.versions < FEW_VERSIONS:
             yield "so few versions cost the same epsilon, and can spoil the model (leave out rounds.versions)"
         yield from _needless_noise(plan.experiment)
         return
@@ -92,7 +92,7 @@ def privacy_warnings(plan: Plan) -> Iterator[str]:
 def _needless_noise(e: Experiment) -> Iterator[str]:
     clients = len(e.sites) if e.sites else e.rounds.in_flight
     shares = e.rounds.floor if e.secure_aggregation else 1
-    if e.switches.fits_private_rounds and clients < MASKS_FROM:
+    if clients < MASKS_FROM:
         return
     if shares < clients - clients // 5 and clients < MAX_IN_FLIGHT:
         cure = "raise rounds.floor" if e.secure_aggregation else "set secure_aggregation: true, and raise rounds.floor"

@@ -14,7 +14,7 @@ from quorate.schemas.privacy import PrivacySpent
 
 SWITCHES = ("privacy", "secure_aggregation")
 LEADING = (
-    "privacy.unit", "defaults", "objective", "start_from", "method.name", "aggregator.name", "codec.name",
+    "privacy.unit", "objective", "start_from", "method.name", "aggregator.name", "codec.name",
     "selector.name", "model.backbone.name", "data.name",
 )  # fmt: skip
 """Like the switches, these keys decide the values of many others."""
@@ -50,7 +50,7 @@ def changed_keys(known: Experiment, asked: Experiment) -> list[str]:
         leading.remove("method.name")  # in a private run, a method's name stands for its private form
     if leading:
         return leading
-    if "sites" in keys:  # with older defaults, the counts that follow from them look as if they were written
+    if "sites" in keys:  # the counts follow from them
         keys = [key for key in keys if key.removeprefix("rounds.") not in more_versions.COUNTS]
     written = [key for key, _ in leaves(asked, only_set=True)]
     if PARTICIPATIONS in keys and asked.unit_privacy:

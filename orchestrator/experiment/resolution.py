@@ -1,7 +1,7 @@
 """Resolves a written experiment into the one that runs, by one ordered list of steps.
 
 A step yields what it has changed and why. This module compares the experiment before and after each change, so no
-step can replace a written value unnoticed. With `defaults: "0.29"` that is a conflict, and otherwise a warning.
+step can replace a written value unnoticed. That is a conflict.
 `engine.effects.first_version` makes the few decisions that need the sites' answers.
 """
 
@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 
 from quorate.orchestrator.experiment import (
+    backbone_choice,
     following,
     method_defaults,
-    older_files,
     opening_rules,
     presets,
     spelling,
@@ -21,7 +21,6 @@ from quorate.orchestrator.experiment.adjustments import Adjustment, Resolved
 from quorate.orchestrator.experiment.compatibility import conflicts
 from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note, Respelling, leaves
 from quorate.orchestrator.experiment.plan import load_plan
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import Conflicts
 from quorate.schemas.no_effect import NoEffect
 
@@ -29,14 +28,13 @@ Outcome = Change | Respelling | Adjustment | Note | Conflict
 
 STEPS: tuple[Callable[[Draft], Iterable[Outcome]], ...] = (
     # Read what is written.
-    older_files.raise_quorum_to_floor,
-    older_files.drop_backbone_params,
     spelling.find_contradictions,
     presets.match_method,
     spelling.parse_params,
     spelling.name_owners,
     spelling.find_earlier_model,
     # Fill in what is not.
+    backbone_choice.choose,
     following.inherit_from_earlier_model,
     method_defaults.fill_in,
     following.withhold_class_counts,
@@ -53,12 +51,9 @@ STEPS: tuple[Callable[[Draft], Iterable[Outcome]], ...] = (
     following.keep_validation_images,
     following.drop_long_tasks,
     following.drop_zero_shot,
-    following.keep_exact_numbers,
     unused_keys.find,
     following.inspect_tower,
     # Fit the round rule to the method, the aggregator and the protection.
-    older_files.raise_protected_quorum,
-    older_files.fit_counts,
     following.pool_owners,
     following.fit_server_lr,
     following.fit_staleness,
@@ -67,8 +62,6 @@ STEPS: tuple[Callable[[Draft], Iterable[Outcome]], ...] = (
     unused_keys.drop_short_tasks,
     following.share_tasks,
 )
-
-NEWER_DEFAULTS = f'with `defaults: "{NEWEST_DEFAULTS}"`, each key that you leave out gets the best value for the method'
 
 
 def run_steps(draft: Draft) -> Resolved:
@@ -82,16 +75,13 @@ def run_steps(draft: Draft) -> Resolved:
             found += _overruled(draft, outcome) if isinstance(outcome, Change) else [outcome]
             if isinstance(outcome, Change | Respelling):
                 draft = replace(draft, experiment=outcome.experiment)
-    adjustments = tuple(outcome for outcome in found if isinstance(outcome, Adjustment))
-    notes = [outcome.text for outcome in found if isinstance(outcome, Note)]
     refusals = [outcome.text for outcome in found if isinstance(outcome, Conflict)]
-    if draft.experiment.has_method_defaults:
-        refusals += [adjustment.refusal for adjustment in adjustments]
-        refusals += _unused_params(draft)
+    refusals += [outcome.refusal for outcome in found if isinstance(outcome, Adjustment)]
+    refusals += _unused_params(draft)
     if refusals:
         raise Conflicts.of([*refusals, *conflicts(load_plan(draft.experiment))])
-    advice = [NEWER_DEFAULTS] if adjustments else []
-    return Resolved(draft.experiment, adjustments, (*notes, *advice))
+    notes = tuple(outcome.text for outcome in found if isinstance(outcome, Note))
+    return Resolved(draft.experiment.resolved_from(draft.written), notes)
 
 
 def _overruled(draft: Draft, change: Change) -> Iterator[Adjustment]:
@@ -101,11 +91,11 @@ def _overruled(draft: Draft, change: Change) -> Iterator[Adjustment]:
     after = dict(leaves({section: new[section] for section in replaced}))
     for key, value in leaves({section: old[section] for section in replaced}):
         if key in draft.written and value not in (None, after.get(key)):
-            yield Adjustment(key.removesuffix(".name"), value, after.get(key), change.reason, change.cure)
+            yield Adjustment(key.removesuffix(".name"), value, change.reason, change.cure)
 
 
 def _unused_params(draft: Draft) -> Iterator[str]:
-    """The written parameters that the plugins will ignore. With older defaults, `Plan.warnings` names them."""
+    """The written parameters that the plugins will ignore."""
     for warning in load_plan(draft.experiment).warnings:
         if isinstance(warning, NoEffect) and draft.is_written(warning.key):
             yield f"{warning}; change that, or leave the key out"

@@ -12,9 +12,6 @@ from quorate.schemas.advice import Command
 NAMES = {"pacs_hub": "pacs", "pacs": "pacs_folder"}
 """Experiments that are not called like their file."""
 
-OLDER = "Has older defaults."
-"""How the files begin that stay only because programs and stored runs depend on them."""
-
 
 def shipped_files() -> dict[str, Path]:
     """The file of each experiment, by its name."""
@@ -34,13 +31,11 @@ def shipped(name: str) -> Path | None:
 
 
 def as_text() -> str:
-    """One line per current experiment, the names of the older ones, and how to use one."""
+    """One line per experiment, and how to use one."""
     files = shipped_files()
-    about = {name: _first_sentence(file) for name, file in files.items()}
-    current = [f"{name:13} {text}" for name, text in about.items() if text != OLDER]
-    older = ", ".join(name for name, text in about.items() if text == OLDER)
+    lines = [f"{name:13} {_first_sentence(file)}" for name, file in files.items()]
     advice = Command("run", "NAME") + f" runs one; their files are in {files['demo'].parent}"
-    return "\n".join([*current, "", f"with older defaults: {older}", "", advice])
+    return "\n".join([*lines, "", advice])
 
 
 def _first_sentence(file: Path) -> str:

@@ -16,7 +16,7 @@ from quorate.orchestrator.experiment.plan import dataset_of
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError, PluginError
-from quorate.schemas.experiment import Experiment, Model, with_values
+from quorate.schemas.experiment import AUTO, Experiment, Model, with_values
 from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.input_parsing import Location
 from quorate.schemas.validation_errors import shorten
@@ -26,15 +26,11 @@ def find_contradictions(draft: Draft) -> Iterator[Conflict | Adjustment]:
     """Name the written values that contradict each other."""
     experiment, document = draft.experiment, draft.document
     yield from (Conflict(f"{document.place(())}: {text}") for text in experiment.conflicts())
-    if not experiment.has_method_defaults:  # otherwise the unset counts will give way
-        yield from (
-            Conflict(f"{document.place(('rounds',))}: rounds: {text}") for text in experiment.rounds.conflicts()
-        )
     written = dict(leaves(document.values))
     for name, stronger in (("fit", "model.fit"), ("repo", "the backbone's name")):
         key, used = f"model.backbone.params.{name}", experiment.model.backbone.params.get(name)
         if written.get(key) not in (None, used):
-            yield Adjustment(key, written[key], used, f"{stronger} sets it too", LEAVE_OUT)
+            yield Adjustment(key, written[key], f"{stronger} sets it too", LEAVE_OUT)
 
 
 def parse_params(draft: Draft) -> Iterator[Respelling]:
@@ -97,7 +93,9 @@ def _refuse_place_as_name(backbone: Choice, folder: Path) -> None:
 
 def refuse_fit(model: Model) -> None:
     """Refuse `model.fit` for a backbone from outside that does not take it. Raises ConfigError, PluginError."""
-    if model.fit and "fit" not in _class(FAMILIES["backbone"], model.backbone).Params.model_fields:
+    if not model.fit or model.backbone.name == AUTO:
+        return
+    if "fit" not in _class(FAMILIES["backbone"], model.backbone).Params.model_fields:
         hint = "leave out model.fit, or give the backbone a parameter `fit` for its `preprocess`"
         raise ConfigError(f"model.fit: the backbone {model.backbone.name} cannot {model.fit} images", hint=hint)
 
@@ -113,7 +111,7 @@ def with_params(experiment: Experiment, change: Callable[[type[Any], Choice, Loc
         for family in ("method", "selector", "aggregator", "codec")
     }
     changes["transforms"] = tuple(changed("transform", c, "transforms", i) for i, c in enumerate(experiment.transforms))
-    if "backbone" in experiment.model.model_fields_set:  # an unset one stays unset, for `Plan.warnings`
+    if experiment.model.backbone.name != AUTO:
         changes["model.backbone"] = changed("backbone", experiment.model.backbone, "model", "backbone")
     if (data := experiment.data) is not None:
         changes["data.params"] = changed("dataset", dataset_of(data), "data").params

@@ -11,7 +11,6 @@ from enum import Enum
 from typing import TYPE_CHECKING, Literal, Self
 
 from quorate.orchestrator.experiment.adjustments import first_reason
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.rounds import Rounds
@@ -149,7 +148,7 @@ def _why_start_waits(experiment: Experiment, method: Method) -> Reason | None:
 def _goes_on_at_once(experiment: Experiment, method: Method) -> bool:
     rounds, traits = experiment.rounds, method.traits
     has_later_rounds = traits.trains and rounds.versions > 1
-    if not (experiment.sites and has_later_rounds and experiment.switches.starts_without_slow_sites):
+    if not (experiment.sites and has_later_rounds):
         return False
     tolerates_stragglers = rounds.waits_for_slow_sites and rounds.max_staleness > 0
     return tolerates_stragglers and not (experiment.may_end_anywhere or traits.groups)
@@ -189,8 +188,7 @@ def _about_the_start(experiment: Experiment, policy: StragglerPolicy) -> str:
     rounds_wait = experiment.privacy or policy.why_rounds_wait(rounds.in_flight) or rounds.quorum >= rounds.in_flight
     if reason in (None, Reason.NEW_SITE) or rounds_wait or not experiment.sites:
         return ""
-    key = "rounds.restart: true" if experiment.switches.restarts_for_late_sites else f'defaults: "{NEWEST_DEFAULTS}"'
-    cure = "" if experiment.secure_aggregation else f"; with {key}, it does not"
+    cure = "" if experiment.secure_aggregation else "; with rounds.restart: true, it does not"
     return f"The start waits for every site to encode, because {policy.explain(reason)}{cure}."
 
 
@@ -221,7 +219,5 @@ def _cure(experiment: Experiment, method: Method, policy: StragglerPolicy, reaso
         key = "a higher rounds.max_staleness" if is_kept else "rounds.keep_latest: true"
         return f"; with {key} the others go on"
     if reason is Reason.NO_REUSE and policy.against_reuse == MASKS_HIDE_MODELS:
-        is_old = not experiment.switches.has_running_sum
-        key = f'defaults: "{NEWEST_DEFAULTS}"' if is_old else "secure_aggregation.running_sum: true"
-        return f". In a new run with {key} and four or more sites, the others go on"
+        return ". In a new run with secure_aggregation.running_sum: true and four or more sites, the others go on"
     return ""

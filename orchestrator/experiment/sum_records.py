@@ -14,7 +14,7 @@ def pauses_before_exposure(plan: Plan) -> bool:
     """Whether a run pauses before a first sum that newly singles out a site. Only sums of constants count."""
     experiment = plan.experiment
     is_compared = bool(plan.versions) and is_kept(experiment.model_dump())
-    return experiment.switches.pauses_before_exposure and is_compared and sums_constants(plan)
+    return is_compared and sums_constants(plan)
 
 
 def with_sum(

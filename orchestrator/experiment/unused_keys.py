@@ -35,8 +35,8 @@ def find(draft: Draft) -> Iterator[Adjustment | Change]:
         if not value or value == plain.get(key):
             continue
         if draft.is_written(key):
-            yield Adjustment(key.removesuffix(".name"), value, value, reason, cure)
-        elif experiment.has_method_defaults:
+            yield Adjustment(key.removesuffix(".name"), value, reason, cure)
+        else:
             experiment = with_unset(experiment, {key: plain[key]})
             yield Change(experiment, reason)
 
@@ -46,11 +46,11 @@ def find_discount(draft: Draft) -> Iterator[Adjustment]:
     rounds, name = draft.experiment.rounds, draft.experiment.rounds.staleness.name
     if not rounds.max_staleness and name not in ("constant", _PLAIN.rounds.staleness.name):
         reason, cure = "no update may be late", "leave it out, or set rounds.max_staleness above 0"
-        yield Adjustment("rounds.staleness", name, name, reason, cure)
+        yield Adjustment("rounds.staleness", name, reason, cure)
 
 
 def drop_restart(draft: Draft) -> Iterator[Change]:
-    """Turn `rounds.restart` off if the run never starts anew. Workers before 0.36 would refuse the key."""
+    """Turn `rounds.restart` off if the run never starts anew."""
     e, rounds = draft.experiment, draft.experiment.rounds
     if not e.may_restart:
         return
@@ -61,7 +61,6 @@ def drop_restart(draft: Draft) -> Iterator[Change]:
         f"method {e.method.name} needs no new start for a late site": not gains_by_restart(e, policy),
         f"rounds.floor is {rounds.floor}, so no site can be spared": len(e.sites or ()) <= rounds.floor,
         "rounds.quorum needs every owner that is asked": rounds.quorum >= rounds.in_flight,
-        'defaults before "0.31" let the start wait for every site': not e.switches.starts_without_slow_sites,
         "the rounds of this run do not go on without a slow site": not policy.goes_on_at_once,
     }
     if reason := first_reason(reasons):
@@ -86,7 +85,7 @@ def _inner_blocks(draft: Draft) -> Iterator[_Unused]:
     e, key = draft.experiment, "model.inner_blocks"
     if not e.model.inner_blocks or (e.start_from and starting_model.read(e.start_from).facts.inner_blocks):
         return  # the comparison with the earlier model needs them
-    is_checked_here = e.has_method_defaults and e.model.backbone.name == "open_clip"  # or else a worker warns
+    is_checked_here = e.model.backbone.name == "open_clip"  # or else a worker warns
     if not draft.method.traits.inner_blocks:
         yield _Unused(key, *lacking(e, "reads only the embedding"))
     elif is_checked_here and plugins.load(FAMILIES["backbone"], e.model.backbone).lacks_inner_blocks():

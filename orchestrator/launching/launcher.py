@@ -125,7 +125,7 @@ def _connect(environment: Settings, interrupts: Interrupts, *, is_stored: bool) 
 
 
 def _announce(resolved: Resolved | None, runtime: Runtime, name: str, experiment: Experiment) -> None:
-    if resolved and (resolved.adjustments or resolved.notes) and _can_take(runtime, name, experiment):
+    if resolved and resolved.notes and _can_take(runtime, name, experiment):
         resolved.announce()
 
 

@@ -19,9 +19,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Annotated, Any, TypeVar
 
-from pydantic import Field, ValidationError
+from pydantic import BeforeValidator, Field, ValidationError
 
 from quorate.infra.disk import files
 from quorate.infra.disk.file_locks import has_owner, locked
@@ -33,8 +33,9 @@ from quorate.schemas.advice import Command, Flag
 from quorate.schemas.base import Frozen, canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import still_waiting
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.experiment import Experiment, StoredExperiment
 from quorate.schemas.from_events.measure import Measure
+from quorate.schemas.migrations import experiments
 from quorate.schemas.run_records import Event
 from quorate.schemas.waiting import Trouble, WaitingEvent
 
@@ -56,7 +57,7 @@ class Need(Frozen):
 class Submission(Frozen):
     """A request to run. experiment: null continues the stored run. at: Unix seconds. need: it waits without that."""
 
-    experiment: dict[str, Any] | None = None
+    experiment: Annotated[dict[str, Any] | None, BeforeValidator(experiments.submitted)] = None
     id: str = Field(default_factory=lambda: secrets.token_hex(8))
     at: float = Field(default_factory=time.time)
     need: Need | None = Field(default=None, exclude_if=lambda need: need is None)
@@ -94,7 +95,7 @@ class Progress(Frozen):
     is_delivered: the version is the last one and can be used, and the verdict follows.
     """
 
-    experiment: Experiment
+    experiment: StoredExperiment
     versions: int
     version: int = 0
     last: float | None = None

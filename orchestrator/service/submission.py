@@ -69,18 +69,16 @@ def _hand_over(job: Job, plan: Plan, need: Need | None) -> str:
     outcome = "is submitted" if is_first else "is submitted again"
     if known := None if is_first else _experiment(job):
         known = in_project(known, experiment)
-        progress, continued = job.progress(), experiment.continuing(known)
-        if experiment.has_method_defaults:
-            experiment, plan = continued, replace(plan, experiment=continued)
+        progress = job.progress()
+        experiment = experiment.continuing(known)
+        plan = replace(plan, experiment=experiment)
         if runs.is_extension(known, experiment):
             preflight.check_extension(known, plan, job.name, progress.version if progress else 0)
         elif job.is_open() and not job.is_cancelled() and runs.continues(known, experiment):
             return "was submitted before, and goes on"
         elif _status(job, experiment) == "finished":
             outcome = _has_finished(job, plan)
-        experiment = experiment.model_copy(update={"rounds": continued.rounds, "method": continued.method})
-    unset = {"defaults"} - experiment.model_fields_set  # a run of an earlier release keeps its own
-    job.submit(Submission(experiment=experiment.model_dump(mode="json", exclude=unset), need=need), is_first=is_first)
+    job.submit(Submission(experiment=experiment.model_dump(mode="json"), need=need), is_first=is_first)
     return outcome
 
 

@@ -105,8 +105,7 @@ def _failed_at_start(folder: Path) -> bool:
 def _contents(outcome: Outcome, experiment: Experiment, report: bytes) -> Iterator[tuple[str, bytes]]:
     """The files of a run's folder by name, the report last: if a write fails, the next call tries again."""
     text = yaml.safe_dump(experiment.model_dump(mode="json"), sort_keys=False, allow_unicode=True)
-    if experiment.has_method_defaults:
-        text = f"# All settings of this run. They suit only its method, so try another one in your own file.\n{text}"
+    text = f"# All settings of this run. They suit only its method, so try another one in your own file.\n{text}"
     yield "experiment.yaml", text.encode()
     yield JOURNAL, b"".join(canonical(e) + b"\n" for e in outcome.events)
     if outcome.commit is not None:

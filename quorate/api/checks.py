@@ -50,7 +50,6 @@ from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, SiteData
-from quorate.schemas.no_effect import NoEffect
 from quorate.schemas.objective import FEWEST_CLASSES, IN_WORDS
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import unit_word
@@ -174,10 +173,9 @@ def _check_time(
         findings.add_fact(training_time.ELSEWHERE, is_main=True)
 
 
-def add_adjustments(resolved: Resolved, findings: Findings) -> None:
-    """Note how the experiment differs from the written one, unless a problem stops it anyway."""
+def add_notes(resolved: Resolved, findings: Findings) -> None:
+    """Add the loader's notes, unless a problem stops it anyway."""
     if not findings.problems:
-        findings.warnings[:0] = map(NoEffect, resolved.warnings)
         for note in resolved.notes:
             findings.add_fact(note, is_main=True)
 

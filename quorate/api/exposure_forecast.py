@@ -83,8 +83,7 @@ class Forecast:
             yield earlier
 
     def _may_pause(self, run: str) -> bool:
-        has_summed = any(record.run == run for record in self.records or ())
-        return self.plan.experiment.switches.pauses_before_exposure and not has_summed
+        return not any(record.run == run for record in self.records or ())
 
     def _others(self, run: str) -> list[RunSums]:
         return [record for record in self.records or () if record.run != run]

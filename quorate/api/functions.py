@@ -17,7 +17,7 @@ from quorate.infra.disk.file_status import resolve
 from quorate.infra.formats.yaml_files import Document
 from quorate.infra.settings import require_extra
 from quorate.infra.site_access import coordinator_settings
-from quorate.infra.terminal.formatting import plain, print_note, print_warning
+from quorate.infra.terminal.formatting import plain, print_note
 from quorate.infra.terminal.host_commands import spelled
 from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.shipped import shipped
@@ -25,7 +25,6 @@ from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.journal import read_journal, read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.reports import comparison
-from quorate.schemas.earlier_defaults import Switches
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.short_names import shortened
@@ -41,7 +40,6 @@ if TYPE_CHECKING:
 Source = str | Path | Mapping[str, Any] | Experiment
 """An experiment: a YAML file, the same as a dict, or an Experiment."""
 
-FEDCLIP_PARAMS = {"preset", "optimiser", "lr", "weight_decay", "loss", "batch", "epochs", "weight"}
 
 USE_TRAIN = "for datasets in Python, call quorate.train({'north': dataset, 'south': other})"
 
@@ -319,7 +317,7 @@ def check(experiment: Source, **changes: Any) -> Findings:
     ConfigError if the experiment itself is wrong.
     """
     logs.set_up_library()
-    from quorate.api.checks import add_adjustments, check_experiment  # noqa: PLC0415
+    from quorate.api.checks import add_notes, check_experiment  # noqa: PLC0415
     from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
     from quorate.orchestrator.experiment.loader import resolve_document  # noqa: PLC0415
     from quorate.orchestrator.experiment.preflight import checked_plan  # noqa: PLC0415
@@ -330,7 +328,7 @@ def check(experiment: Source, **changes: Any) -> Findings:
         environment = settings.read()
         found = resolve_document(document, base)
         check_experiment(checked_plan(found.experiment, environment), environment, findings)
-    add_adjustments(found, findings)
+    add_notes(found, findings)
     return findings
 
 
@@ -357,12 +355,9 @@ def _document(experiment: Source, name: str | None, changes: Mapping[str, Any]) 
     elif isinstance(experiment, Mapping) and _has_datasets(experiment):
         raise ConfigError("this dict has none of the keys of an experiment", hint=USE_TRAIN)
     else:
-        values = _set_keys(experiment) if isinstance(experiment, Experiment) else experiment
+        values = experiment.model_dump(exclude_unset=True) if isinstance(experiment, Experiment) else experiment
         document = Document({"name": name or "run", **as_yaml_value(values)}, "the argument")
     document.change(as_yaml_value(changes))
-    has_method_defaults = Switches(str(document.values.get("defaults"))).has_method_defaults
-    if path is None and "method" not in document.changed() and not has_method_defaults:
-        _keep_fedclip(document)
     return document, folder
 
 
@@ -370,26 +365,6 @@ def _has_datasets(values: Mapping[str, Any]) -> bool:
     """Whether a dict seems to be meant for `train`, and not to be an experiment with a misspelled key."""
     kinds = set(map(type, values.values())) - {str, int, float, bool, dict}
     return bool(kinds) and values.keys().isdisjoint(Experiment.model_fields)
-
-
-def _set_keys(experiment: Experiment) -> dict[str, Any]:
-    """The keys that an experiment sets. A dump leaves out `inner_blocks: false`, which `start_from` must not undo."""
-    values = experiment.model_dump(exclude_unset=True)
-    for key in experiment.model.model_fields_set & {"inner_blocks", "standardise"}:
-        values["model"][key] = getattr(experiment.model, key)
-    if experiment.has_method_defaults and "thresholds" not in experiment.evaluate.model_fields_set:
-        values.get("evaluate", {}).pop("thresholds", None)  # a dump adds `false`
-    return values
-
-
-def _keep_fedclip(document: Document) -> None:
-    """Keep programs working that add parameters of `fedclip` to the dict of `init`, which named it up to 0.3."""
-    match document.values.get("method"):
-        case {"params": {"preset": "narrow"}}:  # `init` wrote this for fedclip, so the program has chosen the name
-            pass
-        case {"name": "logistic", "params": {**params}} if params and params.keys() <= FEDCLIP_PARAMS:
-            print_warning(f"logistic has no {min(map(str, params))}, so this run uses fedclip (name the method)")
-            document.change({"method": {"name": "fedclip", "params": params}})
 
 
 def _path(experiment: Source) -> Path | None:

@@ -84,7 +84,7 @@ def _summary(document: dict[str, Any], overrides: Iterable[str]) -> str:
         return ""
     sites = document.get("sites")
     names = ", ".join(map(_plugin_name, sites if isinstance(sites, list) else [sites]))[:200] if sites else ""
-    return f" {method} on {backbone or 'tiny'}{names and f' with the sites {names}'}"
+    return f" {method}{backbone and f' on {backbone}'}{names and f' with the sites {names}'}"
 
 
 def _plugin_name(choice: Any) -> str:

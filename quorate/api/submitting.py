@@ -70,7 +70,7 @@ def hand_over(
         print_note(note)
     if job.progress():
         print_note(KEEPS_LABELS)
-    return HandedOver(job, outcome, (*warnings, *resolved.warnings, *exposures))
+    return HandedOver(job, outcome, (*warnings, *exposures))
 
 
 def _notes(plan: "Plan", findings: Findings) -> list[str]:

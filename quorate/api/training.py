@@ -11,11 +11,11 @@ from quorate.api.functions import USE_TRAIN, as_yaml_value, run
 from quorate.api.hints import Datasets, python_hints
 from quorate.api.result import Result
 from quorate.infra import logs, settings
-from quorate.infra.terminal.formatting import print_warning
+from quorate.infra.terminal.formatting import print_note, print_warning
 from quorate.infra.terminal.host_commands import spelled
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.method_profile import profile_of
+from quorate.schemas.migrations.experiments import about_defaults
 
 if TYPE_CHECKING:
     from quorate.discovery.reading import Choices
@@ -38,7 +38,7 @@ def train(
     verbose: int = True,
     **changes: Any,
 ) -> Result:
-    """Train on a dataset for each owner, with the current defaults, and return the result.
+    """Train on a dataset for each owner, and return the result.
 
     owners: by name, a dataset of torch or Hugging Face, or any iterable; or a dict of these by split. An item is
     `(image, label)`, or a dict with `image`, `label` or `caption`, and optionally `group` and `split`. An image is as
@@ -97,7 +97,7 @@ def init(
     epsilon: float | None = None,
     public: str | Path | None = None,
     test: str | Path | None = None,
-    defaults: str = "0.4",
+    defaults: str | None = None,
     html: str | Path | None = None,
     fields: bool = False,
     verbose: bool = True,
@@ -111,8 +111,8 @@ def init(
     method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
     public: a folder of unlabelled images of no owner, for "fedmd", "feddf" and "perada".
     test: a folder or a table with one [central test set](../data.md#one-test-set-for-all) for all owners.
-    defaults: "0.39" gives what `quorate init` writes, and "0.4" spells the settings out. epsilon: a privacy budget,
-    which implies "0.39". verbose: print what was found on stderr. fields: list them too. Raises DataError, ConfigError.
+    epsilon: a privacy budget. defaults: has no effect, like that key of a file.
+    verbose: print what was found on stderr. fields: list them too. Raises DataError, ConfigError.
     """
     logs.set_up_library()
     from quorate.api.central_test import named_test  # noqa: PLC0415
@@ -125,8 +125,9 @@ def init(
     proposal = _propose(images, html, choices, training, fields=fields, verbose=verbose)
     for warning in _replaced_arguments(training, {}):
         print_warning(warning)
-    defaults = str(defaults) if epsilon is None else NEWEST_DEFAULTS
-    return experiment_dict.as_dict(proposal, defaults, names_method=bool(method))
+    for note in about_defaults(defaults):
+        print_note(note)
+    return experiment_dict.as_dict(proposal)
 
 
 def _replaced_arguments(training: "Training", changes: Mapping[str, Any]) -> Iterator[str]:

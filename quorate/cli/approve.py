@@ -150,8 +150,6 @@ def _print_summary(request: ApprovalRequest, site: SiteData) -> None:
 def _print_experiment(request: ApprovalRequest, policy: Policy) -> None:
     terms, console = terms_of(request.experiment), formatting.stdout()
     set_keys = {key: value for key, value in terms.items() if value not in (None, [])}
-    if request.experiment.switches.names_defaults:  # a task spells out the values, and always names the plain ones
-        del set_keys["defaults"]
     print_lines(console, yaml.safe_dump(set_keys, sort_keys=False, allow_unicode=True, default_flow_style=None))
     experiment = request.experiment
     lines = [

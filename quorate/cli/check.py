@@ -96,7 +96,7 @@ def _check_experiment(
     path: Path, overrides: tuple[str, ...], environment: Settings, findings: Findings
 ) -> tuple[str, str]:
     """Returns the experiment with all defaults as YAML, and the command that runs it."""
-    from quorate.api.checks import add_adjustments, check_experiment  # noqa: PLC0415
+    from quorate.api.checks import add_notes, check_experiment  # noqa: PLC0415
     from quorate.api.exposure_forecast import Forecast  # noqa: PLC0415
     from quorate.orchestrator.experiment.defaults import with_defaults  # noqa: PLC0415
     from quorate.orchestrator.experiment.loader import resolve_file  # noqa: PLC0415
@@ -112,7 +112,7 @@ def _check_experiment(
         findings.warnings[:0] = forecast.warnings()
         for note in forecast.notes():
             findings.add_fact(note, is_main=True)
-    add_adjustments(resolved, findings)
+    add_notes(resolved, findings)
     return document, "submit" if experiment.sites and Spool().service() else "run"
 
 

@@ -25,10 +25,10 @@ from quorate.orchestrator.storage.run_folder import FOLDER, read_report
 from quorate.reports import short_report
 from quorate.reports.screen import screen
 from quorate.schemas.advice import Command, Flag
-from quorate.schemas.earlier_defaults import as_stored
 from quorate.schemas.errors import ConfigError, QuorateError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.short_names import shortened
+from quorate.schemas.migrations import experiments
 from quorate.schemas.validation_errors import parse
 
 MAX_SEEDS = 1000
@@ -118,7 +118,7 @@ def _refuse_other_experiment(experiment: Experiment, folder: Path) -> None:
 def _known(folder: Path) -> Experiment | None:
     """The experiment whose result is in a folder."""
     path = folder / "experiment.yaml"
-    return normalised(parse(Experiment, as_stored(read_mapping(path)), str(path))) if exists(path) else None
+    return normalised(parse(Experiment, experiments.stored(read_mapping(path)), str(path))) if exists(path) else None
 
 
 def _is_done(experiment: Experiment, folder: Path) -> bool:

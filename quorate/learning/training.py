@@ -45,7 +45,7 @@ class AutoSteps(Frozen):
     """Parameters of a method that can choose its steps itself.
 
     auto_steps: let the steps follow the backbone and each owner's images. Null does, unless the experiment names a
-    learning rate or an optimiser, or has `defaults: 0.3`.
+    learning rate or an optimiser.
     """
 
     auto_steps: bool | None = None
@@ -54,7 +54,7 @@ class AutoSteps(Frozen):
         """The value of `auto_steps` that is in force."""
         if self.auto_steps is not None:
             return self.auto_steps
-        return experiment.switches.chooses_steps and not self.names_steps()
+        return "steps" not in experiment.legacy and not self.names_steps()
 
     def names_steps(self) -> bool:
         """Whether the experiment says how long the steps are."""

@@ -70,7 +70,7 @@ class OpenClip(Clip):
         NAME@REVISION. If you pin the revision that you already use, cached features and models stay valid.
         A folder that transformers has saved goes into `weights`. fit: `model.fit` sets it.
         reduced_decoding: decode a large JPEG at a half, a quarter or an eighth of its size, which is several times as
-        fast and changes its feature slightly. It is on with `defaults: "0.39"`.
+        fast and changes its feature slightly. It is on by default.
         inspect_tower: try out whether an image tower of timm, such as BiomedCLIP's, allows inner blocks and int8. A new
         simulation sets it where it matters. With `sites`, set it yourself.
         """

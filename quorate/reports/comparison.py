@@ -120,7 +120,7 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
         seconds=closes[-1].at - events[0].at if closes else 0.0,
         virtual=totals.started.virtual,
     )
-    settings = _numbers(experiment.with_plain_defaults().model_dump(mode="json", exclude={"name", "seed"}))
+    settings = _numbers(experiment.model_dump(mode="json", exclude={"name", "seed", "legacy"}))
     settings["code_version"] = totals.started.code_version
     measure, shown = measured(totals.evaluations)
     notes = [absences.footnote(name)] if totals.evaluations.left_out(totals.version) else []

@@ -9,8 +9,6 @@ import pytest
 
 from tests.support import stored_samples
 
-pytestmark = pytest.mark.filterwarnings("ignore:.* is now quorate:DeprecationWarning")
-
 
 @pytest.fixture(autouse=True)
 def expected(tmp_path, monkeypatch):

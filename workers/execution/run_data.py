@@ -14,7 +14,7 @@ from quorate.data.images import Images
 from quorate.data.splitting._scoring_split import ScoringSplitter
 from quorate.data.splitting.label_records import with_labels, with_relabelled
 from quorate.data.splitting.owners import Owners, read_images
-from quorate.data.splitting.run_split import SiteRecords, Splitter, as_in_0_3
+from quorate.data.splitting.run_split import SiteRecords, Splitter, ignoring_copies
 from quorate.data.splitting.shared_tests import shared_tests
 from quorate.data.splitting.split_records import require_known
 from quorate.data.splitting.train_test_overlap import find_overlap, find_shared_groups
@@ -168,7 +168,7 @@ class RunData:
     def _read(self) -> Images:
         # Any plugin may be named here: in the pool the experiment names it, at a site the site itself.
         images = read_images(self._splitter.data, self._cache)
-        return images if self._setting.experiment.switches.keeps_copies_together else as_in_0_3(images)
+        return ignoring_copies(images) if "split" in self._setting.experiment.legacy else images
 
     def _key(self, run: str, seed: int) -> str:
         return digest(canonical([run, self._splitter.site, seed, self._splitter.data.model_dump(mode="json")]))

@@ -17,7 +17,6 @@ from quorate.data.selection import ACTIVE, RANDOM, SELECTION_COLUMN
 from quorate.infra import logs, settings
 from quorate.learning.inference.adapter_file import read_adapter
 from quorate.learning.inference.classifier import classifier
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 
 
 @click.command(help=__doc__)
@@ -48,7 +47,7 @@ def _of_run(photos: sets.Photos, stage: trial.Stage, test: torch.Tensor) -> torc
             table.writerow(
                 [photos.files[image], label, f"owner-{photos.owners[image]}", RANDOM if may_test else ACTIVE]
             )
-    experiment = quorate.init("labels.csv", backbone=BACKBONE, defaults=NEWEST_DEFAULTS, verbose=False)
+    experiment = quorate.init("labels.csv", backbone=BACKBONE, verbose=False)
     experiment["model"] |= {"backbone": sets.SIGLIP.model_dump()}
     experiment["model"].pop("fit", None)
     result = quorate.run(experiment | {"evaluate": LAST_ONLY}, verbose=False)

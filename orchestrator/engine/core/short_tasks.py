@@ -56,11 +56,10 @@ def pace_after(state: RunState, timed: Timed) -> Pace | None:
         return None
     training_s = timed.seconds if timed.is_simulated else min(timed.seconds, timed.result.training_s)
     before = state.paces.get(client, Pace())
-    keeps_earlier = state.rules.experiment.switches.tolerates_slow_tasks  # see `Pace.usual_s`
     return Pace(
         steps_s=training_s / portion.share,
         other_s=timed.seconds - training_s,
         weight=sum(site.clients[client].train for site in state.descriptions if client in site.clients),
         position=round(before.position + portion.share, 2),
-        earlier_s=(before.whole_s or None) if keeps_earlier else None,
+        earlier_s=before.whole_s or None,  # see `Pace.usual_s`
     )

@@ -162,13 +162,12 @@ def _kept_until(state: RunState, site: str, now: float, *, has_joined: bool) -> 
 
 
 def _returns_by(state: RunState, site: str, *, has_joined: bool) -> float:
-    """An offline site that has not joined must have shown up before. With older defaults each has a whole deadline."""
+    """An offline site that has not joined must have shown up before."""
     signs = state.signs(site)
     wait_s = silence_s(state)
     if not has_joined:
         return min(joins_by(state, site), signs.silent_since + wait_s) if signs.has_shown_up else -inf
-    if state.rules.experiment.switches.notices_dead_sites_early:
-        wait_s = min(wait_s, max(RETURN_S, RETURN_SHARE * (signs.silent_since - state.commit.began)))
+    wait_s = min(wait_s, max(RETURN_S, RETURN_SHARE * (signs.silent_since - state.commit.began)))
     return signs.silent_since + wait_s
 
 

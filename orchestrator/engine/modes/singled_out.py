@@ -31,7 +31,7 @@ class Why(Enum):
 
 
 def modes(setup: Setup) -> list[Mode]:
-    """Runs with older `defaults` only warn."""
+    """A run whose sums have no constants only warns."""
     return [SingledOut(setup.plan)] if sum_records.pauses_before_exposure(setup.plan) else []
 
 

@@ -112,9 +112,10 @@ def submit(file: Path, service: Service, images: Path) -> str:
 
 def _reading(experiment: Experiment, images: Path) -> Experiment:
     """The experiment with this folder in place of DATA."""
-    unset = {"defaults"} - experiment.model_fields_set
-    values = experiment.model_dump(mode="json", exclude=unset)
-    return Experiment.model_validate(values | data_copy.in_copy(_sources(experiment), images))
+    moved = Experiment.model_validate(
+        experiment.model_dump(mode="json") | data_copy.in_copy(_sources(experiment), images)
+    )
+    return experiment.model_copy(update={"data": moved.data, "public": moved.public})
 
 
 def _sources(experiment: Experiment) -> dict[str, object]:

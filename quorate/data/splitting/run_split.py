@@ -27,8 +27,8 @@ LARGEST = 2**30
 RECORD, DRAFT = ".json", ".draft"
 
 
-def as_in_0_3(images: Images) -> Images:
-    """The images as Quorate 0.3 split them: it ignored copies, and the original names of files from the hub."""
+def ignoring_copies(images: Images) -> Images:
+    """The images for the legacy `split`, which ignores copies, and the original names of files from the hub."""
     return replace(images, names=(), is_pinned=True)
 
 

@@ -34,7 +34,6 @@ CLASSES = "\n  # classes: [CLASS, CLASS]  # then a site with another class canno
 TEXT = """\
 # `quorate check --verbose` shows all other settings with their defaults.
 name: {name}
-{defaults}
 sites: {sites}
 model:
   backbone: {backbone}{inner_blocks}{classes}

@@ -21,7 +21,6 @@ from quorate.data.splitting.owners import Owners, owners_of
 from quorate.data.splitting.run_split import Splitter
 from quorate.data.splitting.split_gaps import find_gaps
 from quorate.discovery.check.data_warnings import share_no_class
-from quorate.discovery.check.icons import has_icons
 from quorate.discovery.check.image_shapes import choose_fit
 from quorate.discovery.decision import Decision, DoubtfulReading, decide
 from quorate.discovery.options import Option
@@ -36,10 +35,10 @@ from quorate.infra.formats.yaml_files import Document
 from quorate.infra.plugins import load
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.models._recommended import pinned
+from quorate.orchestrator.experiment.backbone_choice import DOWNLOAD, fitting_backbone
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM, Setup, Size, best_settings
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import Choice
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import HUB_NAME, Data, Model
 from quorate.schemas.method_profile import profile_of
@@ -50,11 +49,9 @@ PHOTOS = PUBLISHED
 PARAMS = "{precision: int8, reduced_decoding: true}"
 """Those of SigLIP, for `review`."""
 BUNDLED = {"small": "icons", "tiny": "drawn shapes"}
-DOWNLOAD = "the first run downloads it (816 MB)"
 TEXT = """\
 # Paths are relative to this file. `quorate check --verbose` shows all other settings with their defaults.
 name: {name}
-{defaults}
 {data}
   # {classes}
   partition: {partition}
@@ -66,7 +63,6 @@ model:
 {method}{public}
 # secure_aggregation: true  # masks each update; the sums can still expose an owner
 {options}"""
-DEFAULTS = f'defaults: "{NEWEST_DEFAULTS}"  # each key that you leave out gets the best value for the method'
 PRIVACY = "# privacy: {epsilon: 3, unit: image}  # limits what the sums show of one image, at a cost in accuracy\n"
 AUGMENT = "# augment: [crop, flip, turn]  # if orientation is irrelevant (cells, not digits); default: [crop]\n"
 ROUNDS = "# rounds: {versions: 20}  # the most rounds of training; other keys: quorate list rounds\n"
@@ -134,7 +130,7 @@ class Training:
             return Splitter(data, 0, test_share=test_share).owners(images, None)
         if all(len(owner.parts.test) for owner in owners.clients.values()):
             return owners
-        backbone = _choice(self.backbone or _backbone(owners)[0])
+        backbone = _choice(self.backbone or fitting_backbone(owners)[0])
         if not best_settings(Setup(method, False, backbone, owners.objective, size_of(owners))).get("use_all_labels"):
             return owners
         splitter = Splitter(data, 0, site, uses_all_labels=True)
@@ -191,7 +187,9 @@ def propose(
     test = read_central_test(training.test, decision, cache) if training.test else None
     data, found, owners, note = decision.trial.data, decision.trial.images, decision.trial.owners, decision.trial.note
     method = training.method_for(found.objective)
-    backbone, reason = (training.backbone, _origin(training.backbone)) if training.backbone else _backbone(owners)
+    backbone, reason = (
+        (training.backbone, _origin(training.backbone)) if training.backbone else fitting_backbone(owners)
+    )
     fit, why = choose_fit(found.paths, _choice(backbone))
     private = PrivateRun.of_owners(training.epsilon, owners) if training.epsilon else None
     text = TEXT.format(
@@ -252,17 +250,6 @@ def run_name(folder: Path) -> str:
     """The name of a folder, or of a table without its extension, as the name of an experiment."""
     name = resolve(folder).name if is_dir(folder) else resolve(folder).stem
     return re.sub(r"[^a-zA-Z0-9_.-]+", "-", name).strip("-_.")[:40] or "mine"
-
-
-def _backbone(owners: Owners) -> tuple[str, str]:
-    """The backbone that fits the images, and why."""
-    if not owners.classes or not all(has_icons(owner.images.paths) for owner in owners.clients.values()):
-        return PHOTOS, DOWNLOAD
-    from quorate.models.small import Small  # noqa: PLC0415  it loads torch
-
-    if unknown := Small(Small.Params()).unknown(owners.classes):
-        return PHOTOS, f"{DOWNLOAD}; the bundled CLIP `small` does not know {listed(unknown)}"
-    return "small", _origin("small")
 
 
 def _origin(backbone: str) -> str:
@@ -361,7 +348,6 @@ def common_texts(method: str, backbone: str, objective: Objective, private: Priv
     if private:
         method, options = "logistic", private.text(objective)
     return {
-        "defaults": DEFAULTS,
         "backbone": backbone_text(backbone),
         "method": f"{objective_line}method: {method}  # others: quorate list method",
         "options": options,

@@ -41,8 +41,8 @@ class SumOfMoments(Method):
         """The head (K, D + 1) with the bias at the end, from Z^T Z and Z^T Y. start: that of version 0."""
 
     def is_automatic(self, setting: Setting) -> bool:
-        """Whether the run takes `automatic_head`: if the experiment sets no parameter and has today's defaults."""
-        return setting.experiment.switches.chooses_steps and not self.params.model_dump(exclude_none=True)
+        """Whether the run takes `automatic_head`: if the experiment sets no parameter."""
+        return "steps" not in setting.experiment.legacy and not self.params.model_dump(exclude_none=True)
 
     @abstractmethod
     def automatic_head(self, gram: torch.Tensor, products: torch.Tensor, prior: torch.Tensor) -> torch.Tensor:

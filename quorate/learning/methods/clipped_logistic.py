@@ -83,7 +83,7 @@ class ClippedLogistic(Method):
         """step: a factor for the automatic step size.
 
         adaptive: count the units first, and read `model.inner_blocks` if there are enough of them for the noise.
-        It is on with privacy and `defaults: "0.32"` or later.
+        It is on with privacy.
         class_weight: with `balanced`, each class counts the same, as far as noisy counts can tell. It turns `adaptive`
         on.
         """

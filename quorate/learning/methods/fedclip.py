@@ -53,7 +53,7 @@ class FedClip(LocalMethod):
     `default` uses AdamW with cross-entropy over the classes, and weights owners by images. It trains on centred
     features, and lowers the learning rate in proportion for features of more than 256 numbers.
 
-    Preset `narrow` is the most accurate on photographs. With `defaults: "0.39"` and a published backbone, you get it
+    Preset `narrow` is the most accurate on photographs. With a published backbone, you get it
     unless you name another. Its gate has few hidden units, which read the standardised embedding and the statistics of
     `model.inner_blocks`. With `use_all_labels` it learns from all images, and cross-validation tests it. It takes one
     class per image. Its means and deviations must arrive exactly. So a run with privacy, transforms, a lossy codec or

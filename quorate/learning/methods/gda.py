@@ -64,8 +64,7 @@ class Gda(SumOfMoments):
     class Params(Frozen):
         """strength: the weight of the log-odds beside zero-shot. Null lets the moments weigh both.
 
-        Zero-shot then counts as far as it tells the mean features of the classes apart. With `defaults: 0.3`
-        null is 0.5.
+        Zero-shot then counts as far as it tells the mean features of the classes apart.
         """
 
         strength: PositiveFloat | None = None

@@ -54,7 +54,7 @@ class Ridge(SumOfMoments):
         """penalty: lambda, how strongly the head is pulled towards the class texts.
 
         With null, lambda follows the variance of the features and pulls towards 0. Zero-shot is then added as far as it
-        tells the mean features of the classes apart, and fades with more images. With `defaults: 0.3` or `start_from`
+        tells the mean features of the classes apart, and fades with more images. With `start_from`,
         null is 1.
         """
 

@@ -13,7 +13,7 @@ from PIL import Image
 
 from quorate.data.images import Images
 from quorate.data.splitting.owners import read_images
-from quorate.data.splitting.run_split import Splitter, as_in_0_3
+from quorate.data.splitting.run_split import Splitter, ignoring_copies
 from quorate.data.splitting.split_records import require_known
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.plugins import plugin_class
@@ -105,7 +105,7 @@ def tested_images(
     if split:
         require_known(images, split, experiment.data)
     splitter = Splitter(experiment.data, experiment.seed)
-    owners = splitter.owners(images if split else as_in_0_3(images), split).clients.values()
+    owners = splitter.owners(images if split else ignoring_copies(images), split).clients.values()
 
     def labelled(images: Images, index: int) -> Labelled:
         has_one = experiment.objective == "single_label"

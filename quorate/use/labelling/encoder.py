@@ -19,9 +19,10 @@ from quorate.data.path_list import PathList
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.train_test_split import all_for_testing
 from quorate.discovery.check.image_shapes import choose_fit
-from quorate.discovery.show.new_experiment import Training, _backbone, _choice
+from quorate.discovery.show.new_experiment import Training, _choice
 from quorate.infra.plugins import load
 from quorate.models._inner_blocks import inner_blocks
+from quorate.orchestrator.experiment.backbone_choice import fitting_backbone
 from quorate.orchestrator.experiment.best_settings import Setup, Size, best_settings
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
@@ -42,7 +43,9 @@ def features_for(paths: PathList, classes: Sequence[str], name: str | None, cach
     """
     images = Images(paths, np.zeros(len(paths), np.int64), (NO_DOMAIN,) * len(paths), tuple(classes))
     everybody = Owner("all", images, all_for_testing(len(paths)))
-    backbone = _choice(Training(backbone=name).backbone or _backbone(Owners({"all": everybody}, {}, images.classes))[0])
+    backbone = _choice(
+        Training(backbone=name).backbone or fitting_backbone(Owners({"all": everybody}, {}, images.classes))[0]
+    )
     method = Choice(name=DEFAULT_METHODS["single_label"])
     best = best_settings(Setup(method, False, backbone, "single_label", Size()))
     params = {key.removeprefix(_PARAMS): value for key, value in best.items() if key.startswith(_PARAMS)}

@@ -14,11 +14,12 @@ from quorate.data.multimaps import lists_by_key
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.train_test_split import all_for_testing
 from quorate.discovery.check.image_shapes import choose_fit
-from quorate.discovery.show.new_experiment import PARAMS, PHOTOS, _backbone
+from quorate.discovery.show.new_experiment import PARAMS, PHOTOS
 from quorate.infra.formats.yaml_files import Document
 from quorate.infra.plugins import load
 from quorate.infra.terminal.formatting import listed
 from quorate.learning.linear.left_out_scores import left_out_scores
+from quorate.orchestrator.experiment.backbone_choice import fitting_backbone
 from quorate.schemas._suspect import Suspect
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Model
@@ -53,7 +54,7 @@ def model_for(labelled: Labelled, backbone: str | None = None) -> Model:
         return labelled.experiment.model
     images = labelled.images
     everybody = Owner("all", images, all_for_testing(len(images)))
-    name = backbone or _backbone(Owners({"all": everybody}, {}, images.classes))[0]
+    name = backbone or fitting_backbone(Owners({"all": everybody}, {}, images.classes))[0]
     chosen = {"name": name, "params": yaml.safe_load(PARAMS) if name == PHOTOS else {}}
     document = Document({"backbone": chosen, "inner_blocks": name == PHOTOS})
     model = parse(Model, document.values, document.place, document.written)

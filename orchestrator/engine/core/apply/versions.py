@@ -127,7 +127,7 @@ def _keep_change(state: RunState, change: float | None, counted: list[Accepted])
     if change is None:
         return {}
     experiment = state.rules.experiment
-    if experiment.method_profile.is_solver and experiment.switches.ends_solver_sooner:
+    if experiment.method_profile.is_solver:
         state.first_changes = (*state.first_changes, change)[:2]
     in_average = owners.stand_ins(state, counted) if state.rules.has_moving_averages else []
     if not (state.rules.is_incremental and state.is_first_round):  # nobody has scored the candidates of version 1

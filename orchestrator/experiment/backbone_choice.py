@@ -1,0 +1,52 @@
+"""Chooses the backbone for images whose user names none. `init` and experiment files make the same choice."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+
+from quorate.data.class_names import PUBLISHED
+from quorate.data.splitting.owners import Owners, owners_of, read_images
+from quorate.infra import settings
+from quorate.infra.terminal.formatting import listed
+from quorate.models._recommended import pinned
+from quorate.orchestrator.experiment import starting_model
+from quorate.orchestrator.experiment.draft import Draft, Note, Respelling
+from quorate.pixels.icon_look import has_icons
+from quorate.schemas.base import Choice
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import AUTO, Experiment, Model, with_fit, with_values
+
+DOWNLOAD = "the first run downloads it (816 MB)"
+
+
+def fitting_backbone(owners: Owners) -> tuple[str, str]:
+    """Return the backbone that fits the images, and why."""
+    if not owners.classes or not all(has_icons(owner.images.paths) for owner in owners.clients.values()):
+        return PUBLISHED, DOWNLOAD
+    from quorate.models.small import Small  # noqa: PLC0415  it loads torch
+
+    if unknown := Small(Small.Params()).unknown(owners.classes):
+        return PUBLISHED, f"{DOWNLOAD}; the bundled CLIP `small` does not know {listed(unknown)}"
+    return "small", f"bundled, and only for icons; for other images write {PUBLISHED}"
+
+
+def choose(draft: Draft) -> Iterator[Respelling | Note]:
+    """Replace `auto` by the backbone of the earlier model, or else by the one that fits the images."""
+    e = draft.experiment
+    if e.model.backbone.name != AUTO:
+        return
+    if e.start_from:
+        chosen = starting_model.read(e.start_from).facts.backbone
+    else:
+        name, reason = _for_images(e)
+        chosen = Model.model_validate(pinned(name) if name == PUBLISHED else name).backbone
+        yield Note(f"no backbone is named, so a new run takes {name}: {reason}")
+    backbone = Choice(name=chosen.name, params=chosen.params | e.model.backbone.params)
+    yield Respelling(with_values(e, {"model.backbone": with_fit(backbone, e.model.fit)}))
+
+
+def _for_images(experiment: Experiment) -> tuple[str, str]:
+    """Images that cannot be read here count as photographs."""
+    if data := experiment.data:
+        with suppress(ConfigError, DataError):  # the check of the data reports it
+            return fitting_backbone(owners_of(read_images(data, settings.read().cache), data, seed=experiment.seed))
+    return PUBLISHED, DOWNLOAD

@@ -1,0 +1,46 @@
+"""Experiments of formats 1 to 11, whose key `defaults` chose among the settings of several releases.
+
+They leave out keys that are off. The schema's plain defaults are those values, so nothing has to be filled in.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+LAST_DEFAULTS = "0.39"
+"""The value of `defaults` that stood for today's settings."""
+
+
+def stored(values: Any) -> Any:
+    """Return today's form of an experiment that a run or a site has stored. Any other value stays as it is."""
+    if not isinstance(values, Mapping) or _is_complete(values):
+        return values
+    is_first = str(values.get("defaults", "0.3")) == "0.3"  # releases up to 0.3 did not store the key
+    return submitted(values) | {"legacy": ["defaults", "split", "steps"] if is_first else ["defaults"]}
+
+
+def submitted(values: Any) -> Any:
+    """Return today's form of an experiment that waits for its loop."""
+    if not isinstance(values, Mapping):
+        return values
+    return {key: value for key, value in values.items() if key != "defaults"}
+
+
+def written(values: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]]:
+    """Return the values of a user's file without the keys that concern the past, and a note if they had an effect.
+
+    The file may be the experiment.yaml of a migrated run. A new run from it has today's behaviour.
+    """
+    today = {key: value for key, value in submitted(values).items() if key != "legacy"}
+    return today, about_defaults(values.get("defaults"))
+
+
+def about_defaults(value: object) -> list[str]:
+    """Return a note if this value of `defaults` chose other settings than today's."""
+    if value is None or str(value) == LAST_DEFAULTS:
+        return []
+    return [f"defaults: {str(value)[:20]!r} no longer applies, because a new run has today's defaults; leave it out"]
+
+
+def _is_complete(values: Mapping[str, Any]) -> bool:
+    """Format 12 writes every key. Earlier ones wrote `pause_s` only together with `defaults`."""
+    return "pause_s" in values and "defaults" not in values
