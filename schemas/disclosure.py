@@ -420,7 +420,7 @@ DISCLOSURES = (
     ),
     Disclosure(
         "the updates of round 1 twice, if the training starts anew",
-        {"Description": "can_halve"},
+        {},
         kind=Kind.UPDATES,
         when="with `rounds.restart`, and never with `privacy` or `secure_aggregation`",
         is_sent=lambda experiment: experiment.get("rounds", {}).get("restart") and _is_unprotected(experiment),
@@ -431,7 +431,6 @@ DISCLOSURES = (
         "whether its images have patients",
         {"Description": "trial_seeds same_members", "SealedSeed": "client task_id sealed"},
         kind=Kind.STATE,
-        when="since release 0.32",
     ),
     Disclosure(
         "the number of its files, and digests of them, of its host's name and of its data settings under a secret "
@@ -447,10 +446,11 @@ DISCLOSURES = (
         is_sent=shows_exact_sums,
     ),
     Disclosure(
-        "how its workers run: their random names, version, device, backbone, load, times and numbers of encoded images",
+        "how its workers run: their random names, version, protocol, device, backbone, load, times and numbers of "
+        "encoded images",
         {
-            "Manifest": "wire run task_id attempt worker results outputs encodes seconds device early",
-            "Description": "fingerprint flags release",
+            "Manifest": "run task_id attempt worker results outputs encodes seconds device early",
+            "Description": "fingerprint",
             "ClientResult": "encodes steps training_s",
             "Label": "encodes",
             "metrics": "queries alone_overdue per_class_withheld balanced_withheld comparisons_withheld "
@@ -475,7 +475,7 @@ DISCLOSURES = (
 
 POOL_ONLY = {
     "ClientResult": "pooled_recalls",
-    "Description": "split stacks client_classes",
+    "Description": "split client_classes",
     "SplitRecord": "keys is_complete keeps_groups had_folds folds labels",
     "SplitChanges": "copied grouped shared",
 }

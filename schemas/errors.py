@@ -80,6 +80,10 @@ class SettingsError(ConfigError):
     """A setting in the environment (URL, credentials, folder) is wrong."""
 
 
+class ProtocolMismatch(SettingsError):
+    """Two parties speak different protocols. The hint says which one to upgrade."""
+
+
 class Refused(ConfigError):
     """A site does not agree to a task. The message goes to the run, so it must say nothing about the site's data."""
 

@@ -1,19 +1,20 @@
 """The messages between orchestrator and workers: JSON with references to blobs, never tensors.
 
-Both sides refuse unknown fields. A field that was added later is left out while it has its default (`exclude_if`), so
-that an older Quorate accepts the message.
+Both sides refuse unknown fields, so a new one needs a new number in `protocol`.
 """
 
 import operator
 from collections.abc import Sequence
 from typing import Annotated, Literal
 
-from pydantic import BaseModel, Field, SecretStr, StringConstraints, ValidationError, field_serializer
+from pydantic import Field, SecretStr, StringConstraints, ValidationError, field_serializer, model_validator
 
-from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire, canonical, digest
+from quorate.schemas.base import Frozen, Label, Name, Sha256, Shown, canonical, digest
 from quorate.schemas.exposure import Digests, Notice
 from quorate.schemas.image_changes import ChangesByVersion
+from quorate.schemas.migrations import messages as migrations
 from quorate.schemas.privacy import Protection, SealedSeed
+from quorate.schemas.protocol import WIRE, Speaker
 from quorate.schemas.scores._doubt import Margins, PooledDoubt
 from quorate.schemas.scores._paired import Asked, Paired
 from quorate.schemas.scores.benefit import Baselines
@@ -34,9 +35,9 @@ ALL = "all"
 OVERDUE = "did not finish within the deadline"
 """The beginning of the message of `overdue`."""
 DISK_FULL, QUOTA_USED = "its disk is full", "its disk quota is used up"
-"""How the failure of a worker without room ends. It has no code of its own, because older loops would refuse one."""
+"""How the failure of a worker without room ends."""
 STILL_ENCODING = "still encoding images"
-"""How the failure of a site begins that asks for more time. It has no code either."""
+"""How the failure of a site begins that asks for more time."""
 KEY_EXPIRED = "the S3 key that signed the URL has expired or was revoked"
 """How the failure of a task ends whose grants have died with their key."""
 VISITORS = "visitors"
@@ -124,11 +125,11 @@ def attempt_id(task_id: str, attempt: int) -> str:
 class Header(Frozen):
     """The common fields of all messages to a worker.
 
-    attempt: counts from 1. base: the version that the task starts from. deadline_s: how long the loop waits for the
-    result, in seconds since the work began.
+    wire: the loop's protocol. attempt: counts from 1. base: the version that the task starts from.
+    deadline_s: how long the loop waits for the result, in seconds since the work began.
     """
 
-    wire: Wire = WIRE
+    wire: int = WIRE
     run: Name
     task_id: TaskId
     attempt: Attempt = 1
@@ -211,8 +212,8 @@ def read_message(text: str | bytes) -> Task | TaskReference:
         return TaskReference.model_validate_json(text)
 
 
-class Address(BaseModel):
-    """The fields of a task that are needed to report a failure, even if another version of Quorate sent the task."""
+class Address(Speaker, frozen=True):
+    """The fields of a task that are needed to report a failure, whatever protocol the task has."""
 
     run: Name
     task_id: TaskId
@@ -275,7 +276,6 @@ class Manifest(Frozen):
     early: the task is an evaluation that goes on. These are its scores without the verdict; the answer repeats them.
     """
 
-    wire: Wire = WIRE
     run: Name
     task_id: TaskId
     attempt: Attempt
@@ -287,17 +287,20 @@ class Manifest(Frozen):
     device: Shown = Field(default="cpu", exclude_if=lambda device: device == "cpu")
     early: bool = Field(default=False, exclude_if=operator.not_)
 
+    _migrate = model_validator(mode="before")(migrations.manifest)
+
 
 class TaskFailure(Frozen):
     """A failed task.
 
+    wire: the protocol of the task, so that its sender can read this.
     code: `client` is final; after `infra` (a store, a lost process) and `grant` (expired) the task is sent again.
     unreadable: the data caused the failure, so no other worker can execute the task either.
     refused: the site does not agree to this run, so sending the task again is of no use.
     pending: the refusal only lasts until the site's owner has approved the experiment, so ask again.
     """
 
-    wire: Wire = WIRE
+    wire: int = WIRE
     run: Name
     task_id: TaskId
     attempt: Attempt
@@ -306,6 +309,8 @@ class TaskFailure(Frozen):
     unreadable: bool = Field(default=False, exclude_if=operator.not_)
     refused: bool = Field(default=False, exclude_if=operator.not_)
     pending: bool = Field(default=False, exclude_if=operator.not_)
+
+    _migrate = model_validator(mode="before")(migrations.failure)
 
 
 def to_loop(message: Manifest | TaskFailure) -> str:
@@ -344,18 +349,14 @@ class Description(Frozen):
     clients: those that train. held_out: owners that are only evaluated. domains: those of each owner. skipped: files
     left out because they cannot be read. fingerprint: of the backbone.
     split: of the pool only; the run moves it into its setting. split_changes: since the run that this one starts from.
-    stacks: of the pool only, if tasks have several clients: its workers know `Task.stacked`.
     client_classes: of the pool only, unless the aggregator is `mean`: the classes of each client's training images.
-    flags: the workers know `Setting.flags`.
     recorded: with several labels, those that each client knows for some training images. A client without an entry
-    knows all, because it lists labels. Workers before 0.19 send None. shares_lone_labels: as in the site's policy.
-    review, gaps: None if the site withholds them, whatever they are, and from workers before 0.21.
+    knows all, because it lists labels. shares_lone_labels: as in the site's policy.
+    review, gaps: None if the site withholds them, whatever they are.
     trial_seeds: with masks and privacy, one for each client. The run tries them at the key holder, and drops them.
-    can_halve: only workers of 0.36 and 0.37 send it, and it has no effect.
-    release: that of the workers, as `releases.release_of` gives it; 0 if they are too old to say.
     same_members: as in the site's policy. digests: of a site's clients, unless the sites add noise.
     filled_folds: with masks and folds, the classes that each client has in all its folds. None if the site withholds
-    them, and from workers before 0.39.
+    them.
     changes: how a site's images differ from those of its last runs. Empty with privacy or a `min_count`.
     """
 
@@ -368,20 +369,18 @@ class Description(Frozen):
     fingerprint: Shown
     split: SplitRecord | None = Field(default=None, exclude_if=lambda split: split is None)
     split_changes: SplitChanges | None = Field(default=None, exclude_if=lambda changes: changes is None)
-    stacks: bool = Field(default=False, exclude_if=operator.not_)
     client_classes: dict[Name, tuple[Label, ...]] = Field(default={}, exclude_if=operator.not_)
-    flags: bool = Field(default=False, exclude_if=operator.not_)
     recorded: dict[Name, tuple[Label, ...]] | None = Field(default=None, exclude_if=lambda recorded: recorded is None)
     shares_lone_labels: bool = Field(default=False, exclude_if=operator.not_)
     review: ReviewCounts | None = Field(default=None, exclude_if=operator.not_)
     gaps: Gaps | None = Field(default=None, exclude_if=operator.not_)
     trial_seeds: tuple[SealedSeed, ...] = Field(default=(), exclude_if=operator.not_)
-    can_halve: bool = Field(default=False, exclude_if=operator.not_)
-    release: Count = Field(default=0, exclude_if=operator.not_)
     same_members: bool = Field(default=False, exclude_if=operator.not_)
     digests: Digests | None = Field(default=None, exclude_if=operator.not_)
     filled_folds: dict[Name, tuple[Label, ...]] | None = Field(default=None, exclude_if=lambda filled: filled is None)
     changes: ChangesByVersion = Field(default={}, exclude_if=operator.not_)
+
+    _migrate = model_validator(mode="before")(migrations.description)
 
 
 class Rejected(Frozen):

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import Field, NonNegativeInt, StringConstraints, model_validator
 
 from quorate.schemas.base import Frozen, Name
+from quorate.schemas.protocol import WIRE
 
 Hex32 = Annotated[str, StringConstraints(pattern=r"^[0-9a-f]{64}$")]
 """32 bytes in hexadecimal digits."""
@@ -190,8 +191,9 @@ class SealedSeed(Frozen):
 
 
 class MaskRequest(Frozen):
-    """A request to the key holder."""
+    """A request to the key holder. wire: the caller's protocol."""
 
+    wire: int = WIRE
     terms: Terms
     seeds: tuple[SealedSeed, ...]
 

@@ -4,7 +4,6 @@ A request goes into the site's queue, and the answer comes through an inbox. Bot
 than those of any site.
 """
 
-import base64
 import contextlib
 import secrets
 import time
@@ -34,7 +33,6 @@ MAX_BYTES = 64 * 2**20
 PATIENCE_S = 120.0
 _SLOWEST = 50_000
 """Bytes of an answer per second that a caller waits beyond PATIENCE_S: about 0.5 Mbit/s on the line."""
-_DIGEST = "sha256:"
 
 Answer = tuple[int, bytes]
 """An HTTP status and a body."""
@@ -43,12 +41,11 @@ log = structlog.get_logger()
 
 
 class Request(BaseModel):
-    """inbox: where the answer goes. takes_bytes: its body may be attached as it is. Before 0.38 it was in base64."""
+    """inbox: where the answer goes."""
 
     inbox: str = Field(pattern=r"^@[0-9a-f]{32}$")
     path: str
     body: str
-    takes_bytes: bool = False
 
 
 class Caller:
@@ -67,7 +64,7 @@ class Caller:
 
     def call(self, path: str, body: bytes, size: int = 0) -> Answer:
         """The site's answer. size: its expected bytes. It fails at once if the site is offline."""
-        request = Request(inbox=f"@{secrets.token_hex(16)}", path=path, body=body.decode(), takes_bytes=True)
+        request = Request(inbox=f"@{secrets.token_hex(16)}", path=path, body=body.decode())
         text, requests = request.model_dump_json(), KEYS + queue(self._site)
         message = f"{self._keys.current().sign_task(self._site, text)}\n{text}"
         with store_errors("key holder"):
@@ -123,20 +120,20 @@ def serve_calls(settings: Settings, own: WorkerKey, answer: Callable[[str, bytes
 
 def _send_answer(answers: Inbox, request: Request, status: int, body: bytes) -> None:
     """The signature covers attached bytes by their digest. To encode and sign megabytes would take a second."""
-    if request.takes_bytes:
-        answers.append(request.inbox, "manifest", f"{status} {_DIGEST}{digest(body)}", attachment=body)
-    else:
-        answers.append(request.inbox, "manifest", f"{status} {base64.b64encode(body).decode()}")
+    answers.append(request.inbox, "manifest", f"{status} {_summary(body)}", attachment=body)
 
 
 def _read_answer(signed: str, attachment: bytes) -> Answer:
     """Raises ValueError."""
-    status, _, data = signed.partition(" ")
-    if not data.startswith(_DIGEST):
-        return int(status), base64.b64decode(data)
-    if data != _DIGEST + digest(attachment):
+    status, _, summary = signed.partition(" ")
+    if summary != _summary(attachment):
         raise ValueError("other bytes were signed")
     return int(status), attachment
+
+
+def _summary(body: bytes) -> str:
+    """What the signature covers of a body. An answer without one is the same in every protocol."""
+    return f"sha256:{digest(body)}" if body else ""
 
 
 def _signed_request(message: str, own: WorkerKey) -> Request | None:

@@ -12,12 +12,13 @@ from queue import Full, Queue
 from typing import Annotated, Any, Literal
 
 import redis
-from pydantic import AfterValidator, BaseModel, Field, ValidationError
+from pydantic import AfterValidator, Field, ValidationError
 
 from quorate import __version__
 from quorate.infra.access.permissions import inbox
 from quorate.infra.queues.bus import LONGEST_CAUSE
 from quorate.infra.state_store.redis_state import client
+from quorate.schemas.protocol import WIRE, Speaker
 
 EVENTS = "@events"
 """The inbox for events. No run has an @ in its name."""
@@ -32,7 +33,7 @@ Cause = Annotated[str, AfterValidator(lambda text: re.sub(r"[^\w .,:;()'`=%+-]",
 Number = Annotated[float, Field(ge=0, le=1e12)]
 
 
-class SiteEvent(BaseModel, frozen=True):
+class SiteEvent(Speaker, frozen=True):
     """One of Celery's events. worker: the part of its name after the @. uuid, args, runtime: of a task.
 
     cause, is_late: of a failed task, as in `TaskFailed`. Celery's own `exception` may name a path, and is not read.
@@ -83,7 +84,7 @@ class EventSender(ABC):
     def __init__(self, node: str, device: str) -> None:
         """node: the worker's name. device: what it computes on."""
         worker = re.sub(r"[^a-zA-Z0-9_.-]", "_", node.rpartition("@")[2])[:64]
-        self._own = {"worker": worker, "version": __version__, "device": device}
+        self._own = {"worker": worker, "version": __version__, "wire": WIRE, "device": device}
         self._waiting: Queue[SiteEvent] = Queue(KEPT)
         threading.Thread(target=self._send_all, name="events", daemon=True).start()
 

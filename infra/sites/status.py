@@ -23,8 +23,8 @@ class SiteStatus:
     """state: `online`, `offline`, `hung`, `invited` before it joins, or `unknown` unless Redis works.
 
     silent_s: seconds since its last event.
-    version, device: empty if unknown; workers before 0.6 do not tell. waiting: tasks in its queue. keys: valid ones.
-    model: the last that it has confirmed, as RUN@VERSION. Workers before 0.38 confirm it only to a run that goes on.
+    version, device: empty if unknown. waiting: tasks in its queue. keys: valid ones.
+    model: the last that it has confirmed, as RUN@VERSION. wire: its protocol; None if unknown.
     """
 
     name: str
@@ -36,6 +36,7 @@ class SiteStatus:
     device: str = ""
     waiting: int | None = None
     model: str = ""
+    wire: int | None = None
 
 
 def site_statuses(settings: Settings, sites: Mapping[str, Member] | None = None) -> list[SiteStatus]:
@@ -80,6 +81,7 @@ def _looked_up(known: SiteStatus, member: Member, state: Any, bus: Any) -> SiteS
         version=event.version if event else "",
         device=event.device if event else "",
         waiting=int(bus.llen(KEYS + queue(name))),
+        wire=event.wire if event else None,
         model=received.model if received else "",
     )
 

@@ -4,10 +4,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Literal
 
-from quorate import __version__
 from quorate.infra.terminal.formatting import one_line
-from quorate.schemas import releases
 from quorate.schemas.advice import Command
+from quorate.schemas.protocol import WIRE, mismatch
 from quorate.schemas.waiting import COORDINATOR, KEY_HOLDER, Trouble
 
 HERE = "this site"
@@ -33,17 +32,17 @@ class Action:
 
 def actions(
     runs: Mapping[str, Mapping[str, Trouble]],
-    versions: Mapping[str, str] | None = None,
+    protocols: Mapping[str, int | None] | None = None,
     full_disks: Mapping[str, str] | None = None,
 ) -> list[Action]:
     """What has to be done, the most urgent first.
 
-    runs: the troubles of each open run, by site. versions: the release of each site.
+    runs: the troubles of each open run, by site. protocols: that of each other party, if known.
     full_disks: for each party that has one, how it shows.
     """
     disks = [Action("disk", who, f"make room on the disk: {how}") for who, how in (full_disks or {}).items()]
     troubles = [_cure(run, site, trouble) for run in sorted(runs) for site, trouble in sorted(runs[run].items())]
-    return [*disks, *troubles, *_upgrades(versions or {})]
+    return [*disks, *troubles, *_upgrades(protocols or {})]
 
 
 def after_failure(run: str, reason: str) -> Action:
@@ -66,22 +65,9 @@ def _cure(run: str, site: str, trouble: Trouble) -> Action:
     return Action(trouble.kind, site, texts[trouble.kind], run)
 
 
-def _upgrades(versions: Mapping[str, str]) -> Iterator[Action]:
-    """Ask each older site to upgrade. schemas/worker_needs.py has the keys that it lacks, and these are other limits.
-
-    Before 0.38, its ledger does not say that masked sums single it out.
-    Before 0.33, it does not check the model for new owners class by class, nor learn of a run's end while idle.
-    Before 0.32, it reports neither its privacy budget nor its enrolment before a run.
-    Before 0.25, it does not compare with an earlier model that has other settings.
-    Before 0.24, a site finishes a task that is no longer needed.
-    Before 0.23, it sends its scores together with its comparison, so the model waits for both.
-    Before 0.21, it does not tell the new names of renamed classes.
-    Before 0.19, it reports no progress, so it has only `start_s` to describe its data.
-    Before 0.16, if it hangs, a run with `min_updates` waits ten deadlines for it instead of two.
-    Before 0.12, it may exit when the coordinator's disk is full. Celery Flower shows no tasks of such a key holder.
-    Before 0.9, it supports no flags and does not announce its classes, and its images are not used for calibration.
-    Before 0.8, it answers only the first question of the report, and its interval ignores patients.
-    """
-    for site, version in sorted(versions.items()):
-        if releases.is_older(version, __version__):
-            yield Action("upgrade", site, f"upgrade Quorate from {one_line(version, 20)} to {__version__}")
+def _upgrades(protocols: Mapping[str, int | None]) -> Iterator[Action]:
+    """Of two parties with different protocols, the one with the lower number must be upgraded."""
+    for party, wire in sorted(protocols.items()):
+        if wire is not None and wire != WIRE:
+            cause = mismatch(COORDINATOR, party, wire).message
+            yield Action("upgrade", party if wire < WIRE else COORDINATOR, f"upgrade Quorate, because {cause}")

@@ -45,10 +45,6 @@ class KeyHolder:
         """The key for which clients seal their seeds, in hexadecimal digits."""
         return self._key.public_key().public_bytes_raw().hex()
 
-    def adds_64_bits(self) -> bool:
-        """Whether it knows `Terms.bits`, which a key holder before release 0.38 does not."""
-        return True
-
     def enrol(self, clients: Sequence[str]) -> dict[str, str]:
         """New tokens for these clients. From the first one on, only seeds with a valid token are opened."""
         tokens = {client: secrets.token_bytes(masks.TOKEN_BYTES) for client in clients}

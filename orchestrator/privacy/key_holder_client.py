@@ -12,14 +12,22 @@ from quorate.infra.settings import folder, read
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.advice import Command, advise
 from quorate.schemas.base import canonical, set_to
-from quorate.schemas.errors import ConfigError, KeyHolderUnavailable, MaskRefused, SettingsError, StoreUnavailable
+from quorate.schemas.errors import (
+    ConfigError,
+    KeyHolderUnavailable,
+    MaskRefused,
+    ProtocolMismatch,
+    SettingsError,
+    StoreUnavailable,
+)
 from quorate.schemas.privacy import MaskRequest, Terms
+from quorate.schemas.protocol import UNNAMED, mismatch
 
 TIMEOUT = urllib3.Timeout(connect=3, read=120)
 HINT = advise("set QUORATE_KEY_HOLDER to the address that `{}` prints", Command("key-holder serve"))
 
-WIDTH_QUESTION = canonical(MaskRequest(terms=Terms(run="any", length=0, threshold=2, bits=64), seeds=()))
-"""A check of no seeds, which a key holder before release 0.38 cannot read."""
+GREETING = canonical(MaskRequest(terms=Terms(run="any", length=0, threshold=2), seeds=()))
+"""A check of no seeds, which a key holder refuses only if it speaks another protocol."""
 
 _LISTENER: ContextVar[Callable[[bool], None]] = ContextVar("listener", default=lambda _: None)
 _CONTEXT: ContextVar[Callable[[], AbstractContextManager[None]]] = ContextVar("context", default=nullcontext)
@@ -45,17 +53,12 @@ class RemoteKeyHolder:
         self.url = url.rstrip("/")
 
     def public_key(self) -> str:
-        """As KeyHolder."""
+        """As KeyHolder. A run asks for it first, so it also raises ProtocolMismatch."""
+        try:
+            self._call("check", GREETING, size=0)
+        except MaskRefused as e:
+            raise ProtocolMismatch(e.message) from None
         return self._call("public-key", None, size=64).decode(errors="replace")
-
-    def adds_64_bits(self) -> bool:
-        """As KeyHolder."""
-        with _CONTEXT.get()():
-            status, data = self._request("check", WIDTH_QUESTION, 0)
-        if status == HTTPStatus.BAD_REQUEST:
-            return False
-        self._check_answer(status, data, 0)
-        return True
 
     def check(self, request: MaskRequest) -> None:
         """As KeyHolder."""
@@ -77,7 +80,7 @@ class RemoteKeyHolder:
         with _CONTEXT.get()():
             status, data = self._request(path, body, size)
         if body and status == HTTPStatus.BAD_REQUEST:
-            raise SettingsError(f"the key holder at {self.url} cannot read this run's requests", hint="upgrade it")
+            raise mismatch("the coordinator", "the key holder", UNNAMED)  # any other would have named its protocol
         self._check_answer(status, data, size)
         return data
 

@@ -8,7 +8,7 @@ from http import HTTPStatus
 from pydantic import ValidationError
 
 from quorate.orchestrator.privacy.key_holder import KeyHolder
-from quorate.orchestrator.privacy.key_holder_client import WIDTH_QUESTION
+from quorate.orchestrator.privacy.key_holder_client import GREETING
 from quorate.orchestrator.privacy.key_holder_server import answer
 from quorate.schemas.privacy import MaskRequest
 
@@ -29,8 +29,8 @@ class KeyHolderEvents:
         self._send("worker-heartbeat", active=len(self._active), processed=self._processed)
 
     def answer(self, holder: KeyHolder, path: str, body: bytes) -> tuple[HTTPStatus, bytes]:
-        """As `key_holder_server.answer`. A request for the public key or the width is no work, and is not shown."""
-        if path == "public-key" or body == WIDTH_QUESTION:
+        """As `key_holder_server.answer`. A greeting or a request for the public key is no work, and is not shown."""
+        if path == "public-key" or body == GREETING:
             return answer(holder, path, body)
         run, label = _described(path, body)
         uuid, started = f"{run}:{secrets.token_hex(4)}", time.monotonic()

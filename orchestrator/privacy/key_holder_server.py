@@ -10,8 +10,9 @@ from pydantic import ValidationError
 
 from quorate.infra.disk.files import os_errors
 from quorate.orchestrator.privacy.key_holder import KeyHolder
-from quorate.schemas.errors import MaskRefused, SettingsError, StoreError
+from quorate.schemas.errors import MaskRefused, ProtocolMismatch, SettingsError, StoreError
 from quorate.schemas.privacy import MaskRequest
+from quorate.schemas.protocol import Speaker, require_same
 
 MAX_REQUEST_BYTES = 4 * 1024 * 1024
 
@@ -27,9 +28,9 @@ def answer(holder: KeyHolder, path: str, body: bytes) -> tuple[HTTPStatus, bytes
         return HTTPStatus.OK, _execute(holder, path, body)
     except ValidationError:
         return HTTPStatus.BAD_REQUEST, b""
-    except MaskRefused as e:
-        log.warning("request refused", reason=e.message)
-        return HTTPStatus.UNPROCESSABLE_ENTITY, e.message.encode()
+    except (MaskRefused, ProtocolMismatch) as e:
+        log.warning("request refused", reason=str(e))
+        return HTTPStatus.UNPROCESSABLE_ENTITY, str(e).encode()
     except StoreError as e:
         log.error("request failed", error=e.message)
         return HTTPStatus.SERVICE_UNAVAILABLE, b""
@@ -38,6 +39,7 @@ def answer(holder: KeyHolder, path: str, body: bytes) -> tuple[HTTPStatus, bytes
 def _execute(holder: KeyHolder, path: str, body: bytes) -> bytes:
     if path == "public-key":
         return holder.public_key().encode()
+    require_same("the key holder", "the coordinator", Speaker.model_validate_json(body).wire)
     request = MaskRequest.model_validate_json(body)
     if path == "check":
         holder.check(request)

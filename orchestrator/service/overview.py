@@ -46,7 +46,8 @@ def actions_here(spool: Spool, settings: Settings) -> list[Action]:
     """Who has to do what for the coordinator of this folder. What cannot be read is left out."""
     signs = " and ".join(_signs_of_full_disk(spool, settings))
     disks = {COORDINATOR: f"{signs}, so runs cannot go on"} if signs else {}
-    return [*actions(dict(_troubles(spool, _removed_sites(settings))), _versions(settings), disks), *_failures(spool)]
+    troubles = dict(_troubles(spool, _removed_sites(settings)))
+    return [*actions(troubles, _protocols(settings), disks), *_failures(spool)]
 
 
 def _failures(spool: Spool) -> Iterator[Action]:
@@ -119,11 +120,11 @@ def _removed_sites(settings: Settings) -> frozenset[str]:
     return frozenset()
 
 
-def _versions(settings: Settings) -> dict[str, str]:
+def _protocols(settings: Settings) -> dict[str, int | None]:
     if not settings.keys:
         return {}
     from quorate.infra.sites.status import site_statuses  # noqa: PLC0415
 
     with suppress(QuorateError, OSError):
-        return {site.name: site.version for site in site_statuses(settings)}
+        return {site.name: site.wire for site in site_statuses(settings)}
     return {}

@@ -12,6 +12,7 @@ from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import IN_WORDS, Objective
+from quorate.schemas.protocol import WIRE, mismatch
 from quorate.schemas.site_terms import SiteTerms, obstacles
 
 _MAIN_LINES = 3
@@ -44,6 +45,10 @@ def check_sites(experiment: Experiment, findings: Findings, *, is_new_run: bool 
             findings.add_fact(", ".join(filter(None, (f"{status.name} is online", status.version, status.device))))
         elif absence := _ABSENCES.get(status.state):
             findings.warnings.append(f"{status.name} {absence}")
+        if status.wire is not None and status.wire != WIRE:
+            warning = f"{status.name} cannot take part: {mismatch('the coordinator', status.name, status.wire)}"
+            findings.warnings.append(warning)
+            findings.urgent.add(warning)
     _compare_objectives(experiment, announced_objectives(environment, set(experiment.sites) & set(sites)), findings)
     _compare_classes(experiment, announced(environment, set(experiment.sites) & set(sites)), findings)
     if not experiment.evaluate.all_images:

@@ -1,4 +1,4 @@
-"""docs/upgrade.md: coordinators and sites of different releases work together, also if one is upgraded in a run."""
+"""Real parties of earlier releases are refused at once, and their runs go on when all are upgraded."""
 
 import json
 import os
@@ -42,11 +42,11 @@ class Machine:
     source: Path
     processes: list[Process] = field(default_factory=list)
 
-    def type(self, *words: str) -> str:
+    def type(self, *words: str, status: int = 0) -> str:
         env = os.environ | {"PYTHONPATH": str(self.source)}
         done = run(self._command(words), cwd=self.folder, env=env, timeout=WITHIN_S)
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout
+        assert done.returncode == status, done.stdout + done.stderr
+        return done.stdout + done.stderr if status else done.stdout
 
     def keep_running(self, *words: str) -> Process:
         env = {"PYTHONPATH": str(self.source), "QUORATE_CACHE": str(self.folder / "cache")}
@@ -55,7 +55,7 @@ class Machine:
         return self.processes[-1]
 
     def _command(self, words: tuple[str, ...]) -> list[str]:
-        package = "quorate.cli" if self.source == ROOT else "quorate.orchestrator.cli"
+        package = "quorate.cli" if (self.source / "quorate/cli").is_dir() else "quorate.orchestrator.cli"
         return [sys.executable, "-m", f"{package}.app", *words]
 
 
@@ -109,7 +109,6 @@ def test_a_run_of_0_7_outlasts_the_upgrade_of_its_coordinator_and_of_its_site(
 ) -> None:
     coordinator, north = machines
     before_upgrade = barrier(north, 15)
-    barrier(north, 30)  # the rest is for the upgraded site
     public = ("--public", f"127.0.0.1:{free_port()}", "--listen", "127.0.0.1")
     up = until(coordinator.keep_running("up", *public, "--site", "north"), "Ctrl-C stops")
     shutil.copy(coordinator.folder / ".quorate/up/sites/north.invitation", north.folder)
@@ -120,18 +119,18 @@ def test_a_run_of_0_7_outlasts_the_upgrade_of_its_coordinator_and_of_its_site(
     with until(site, "[joint:v3-north").frozen():  # so that the run cannot end
         up.child.stop(WITHIN_S)
     before_upgrade.unlink()
-    reached = last_version(site)
 
     coordinator.source = ROOT
     up = until(coordinator.keep_running("up", "--move-store"), "Ctrl-C stops")
     assert "objects to SeaweedFS" in up.text
-    assert up.text.count("warning") == up.text.count("warning: Celery Flower's /metrics") == 1  # it stays open
-    until(site, f"[joint:v{reached + 4}-north")  # the old site works for the new loop, without a restart
+    assert "warning" not in up.text
+    assert "upgrade the worker" in coordinator.type("watch", "joint", status=1)
     site.stop()  # it is killed if it hangs, as one of 0.7 can when the signal arrives together with a task
     assert re.search(r"(?s)north .* 0\.7\.0 .*to do at north: upgrade", coordinator.type("site", "list"))
 
     north.source = ROOT
     site = north.keep_running("join")
+    coordinator.type("submit", "--resume", "joint")
     report = json.loads(coordinator.type("watch", "joint", "--json"))
     assert (report["status"], report["version"]) == ("finished", VERSIONS)
     assert report["ledger"]["north"]["accepted"] == VERSIONS
@@ -141,22 +140,25 @@ def test_a_run_of_0_7_outlasts_the_upgrade_of_its_coordinator_and_of_its_site(
     assert re.search(r"^joint +logistic", north.type("ledger"), re.MULTILINE)
 
 
-@pytest.mark.parametrize("older", ["coordinator", "north"])
-def test_one_side_may_have_release_0_22_whose_folders_differ(
-    machines: tuple[Machine, Machine], tmp_path: Path, older: str
+@pytest.mark.parametrize(
+    ("older", "cure"), [("coordinator", "upgrade the coordinator"), ("north", "upgrade the worker")]
+)
+def test_a_party_of_protocol_1_is_refused_at_once(
+    machines: tuple[Machine, Machine], tmp_path: Path, older: str, cure: str
 ) -> None:
     coordinator, north = machines
     for machine in machines:
-        machine.source = checkout("75b98e7b", tmp_path / "0.22") if machine.folder.name == older else ROOT
+        machine.source = checkout("6aef4b13", tmp_path / "0.39") if machine.folder.name == older else ROOT
     public = ("--public", f"127.0.0.1:{free_port()}", "--listen", "127.0.0.1")
     until(coordinator.keep_running("up", *public, "--site", "north"), "Ctrl-C stops")
     shutil.copy(coordinator.folder / ".quorate/up/sites/north.invitation", north.folder)
     write_site_images(north.folder / "images")
-    until(north.keep_running("join", "north.invitation", "images"), '"event": "ready"')
-    coordinator.type("init", "--method", "fedclip", "--backbone", "tiny")
-    coordinator.type("submit", "joint.yaml", "--set", "rounds.versions=3")
-    report = json.loads(coordinator.type("watch", "joint", "--json"))
-    assert (report["status"], report["ledger"]["north"]["accepted"]) == ("finished", 3)
-    assert "none missing (finished)" in coordinator.type("audit", "joint")
-    versions = {machine.folder.name: machine.type("version").split()[0] for machine in machines}
-    assert versions.pop(older) == "0.22.0" and list(versions.values()) == [__version__]
+    site = until(north.keep_running("join", "north.invitation", "images"), '"event": "ready"')
+    (coordinator.folder / "joint.yaml").write_text(EXPERIMENT + f"start_s: {10 * WITHIN_S}\n")
+    coordinator.type("submit", "joint.yaml")
+    assert cure in " ".join(coordinator.type("watch", "joint", status=1).split())
+    if older == "north":
+        assert "to do at north: upgrade" in coordinator.type("status")
+        assert "upgrade north" in until(coordinator.keep_running("check", "joint.yaml"), "north)").text
+    else:
+        until(site, cure)

@@ -112,26 +112,14 @@ def test_an_invited_key_holder_takes_as_many_numbers_in_64_bits(monkeypatch):
         holder.check(MaskRequest(terms=Terms(run="toy", length=most + 1, threshold=2, bits=64), seeds=[]))
 
 
-def test_only_a_key_holder_that_cannot_read_the_width_counts_as_older(served, monkeypatch):
-    assert served[0].adds_64_bits()
-    monkeypatch.setattr(RemoteKeyHolder, "_request", lambda *_: (400, b""))
-    assert not served[0].adds_64_bits()
-    monkeypatch.setattr(RemoteKeyHolder, "_request", lambda *_: (503, b""))
-    with pytest.raises(StoreUnavailable):
-        served[0].adds_64_bits()
-
-
-@pytest.mark.parametrize("takes_bytes", [True, False])
-def test_an_answer_has_its_bytes_attached_unless_the_loop_is_older(takes_bytes):
+def test_the_signature_of_an_answer_covers_its_attached_bytes():
     inbox, data = MagicMock(), bytes(range(256))
-    calls._send_answer(
-        inbox, calls.Request(inbox="@" + 32 * "0", path="sum", body="", takes_bytes=takes_bytes), 200, data
-    )
-    signed, attachment = inbox.append.call_args.args[2], inbox.append.call_args.kwargs.get("attachment", b"")
-    assert calls._read_answer(signed, attachment) == (200, data) and bool(attachment) == takes_bytes
-    if takes_bytes:
+    calls._send_answer(inbox, calls.Request(inbox="@" + 32 * "0", path="sum", body=""), 200, data)
+    signed, attachment = inbox.append.call_args.args[2], inbox.append.call_args.kwargs["attachment"]
+    assert calls._read_answer(signed, attachment) == (200, data) and calls._read_answer("400 ", b"") == (400, b"")
+    for text, other in ((signed, data[::-1]), (signed, b""), ("200 ", data)):
         with pytest.raises(ValueError, match="other bytes"):
-            calls._read_answer(signed, data[::-1])
+            calls._read_answer(text, other)
 
 
 def test_the_wait_for_an_invited_key_holder_grows_with_the_sum(monkeypatch):

@@ -19,7 +19,6 @@ from quorate.schemas.messages import (
     Manifest,
     Split,
 )
-from quorate.schemas.run_records import Commit, Final
 from tests.support.messages import BLOB, FAILURE, MANIFEST, OUTLET, REF, SECRET, TASK, make_grant
 
 SLOW = (HealthCheck.too_slow,)
@@ -27,8 +26,7 @@ SLOW = (HealthCheck.too_slow,)
 
 
 DESCRIPTION = Description(clients={"a": Split(train=6, val=2, test=2)}, classes=("x", "y"), fingerprint="f")
-WIRED: tuple[BaseModel, ...] = (TASK, MANIFEST, FAILURE)
-ALL_OF_THEM: tuple[BaseModel, ...] = (*WIRED, DESCRIPTION)
+ALL_OF_THEM: tuple[BaseModel, ...] = (TASK, MANIFEST, FAILURE, DESCRIPTION)
 
 
 def _name(message: BaseModel) -> str:
@@ -55,13 +53,6 @@ def test_a_message_survives_the_way_through_json(message: BaseModel) -> None:
 def test_a_message_cannot_be_changed(message: BaseModel) -> None:
     with pytest.raises(ValidationError):
         message.fingerprint = message.run = "other"  # type: ignore[attr-defined]
-
-
-@pytest.mark.parametrize("message", WIRED, ids=_name)
-@pytest.mark.parametrize("wire", [0, 2, -1, "1", None, 1.5, [1]])
-def test_another_wire_version_is_never_let_in(message: BaseModel, wire: Any) -> None:
-    assert _accepts(message, message.model_dump(mode="json"))
-    assert not _accepts(message, message.model_dump(mode="json") | {"wire": wire})
 
 
 @pytest.mark.parametrize("message", ALL_OF_THEM, ids=_name)
@@ -135,8 +126,6 @@ def test_a_message_with_anything_in_a_field_is_refused_or_means_what_it_says(
         return
     again = json.loads(read.model_dump_json())
     assert type(message).model_validate(again) == read
-    if "wire" in document:
-        assert again["wire"] == 1
 
 
 @pytest.mark.parametrize("number", ["NaN", "Infinity", "-Infinity", "1e999"])
@@ -168,11 +157,6 @@ def test_a_blob_has_a_size_and_a_hash(size: Any) -> None:
     assert not _accepts(BLOB, BLOB.model_dump(mode="json") | {"size": size})
     for sha in ("", "AB" * 32, "ab" * 31, "ab" * 32 + "\n", "zz" * 32):
         assert not _accepts(BLOB, BLOB.model_dump(mode="json") | {"sha256": sha})
-
-
-@pytest.mark.parametrize("model", [Commit, Final])
-def test_what_is_stored_names_its_wire_version_too(model: type[BaseModel]) -> None:
-    assert model.model_fields["wire"].default == 1
 
 
 # --- secrets

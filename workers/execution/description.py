@@ -3,12 +3,10 @@
 import hmac
 from collections.abc import Iterable
 
-from quorate import __version__
 from quorate.data.images import Images
 from quorate.data.label_matrix import present_classes
 from quorate.data.splitting.owners import Owners
 from quorate.data.splitting.split_gaps import filled_folds, site_test
-from quorate.schemas import releases
 from quorate.schemas.disclosure import FILLED_FOLDS
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.exposure import Digests
@@ -43,7 +41,6 @@ def describe(
         split=record,
         split_changes=changes,
         client_classes=_classes_by_client(owners) if lists_classes else {},
-        release=releases.release_of(__version__),
         recorded=recorded_by_client(owners) if has_labels else None,
         shares_lone_labels=bool(has_labels and site and site.data.policy.share_lone_labels),
         review=test.review if test else None,

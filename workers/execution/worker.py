@@ -58,6 +58,7 @@ from quorate.schemas.messages import (
     read_message,
     to_loop,
 )
+from quorate.schemas.protocol import WIRE, mismatch
 from quorate.schemas.validation_errors import error_text
 from quorate.schemas.withdrawals import Withdrawn, mark_id
 from quorate.workers.execution.blob_client import BlobClient, FutureUpload
@@ -153,8 +154,9 @@ class Worker:
         try:
             task = read_message(text)
         except ValidationError as e:
-            log.error("cannot read the task", error=error_text(e, Task))
-            return self._refuse(text, ConfigError("the task is not understood"))
+            return self._refuse(text, error_text(e, Task))
+        if task.wire != WIRE and not self._only_informs(task):
+            return self._refuse(text)
         self._blobs.start_task(task.deadline_s, task.deadline_key)
         if self._gate:
             self._gate.begin(task)
@@ -201,13 +203,27 @@ class Worker:
                 author, body = self._attempt(task, started)
             report(self.stream, task, author, body, until=self._blobs.deadline)
 
-    def _refuse(self, text: str, reason: ConfigError) -> None:
-        """Report why a task cannot be read, if the text at least names the run."""
+    def _only_informs(self, task: Task | TaskReference) -> bool:
+        """Whether it brings a site a notice or a final model. These wait in its queue, and may outlast an upgrade."""
+        return bool(self.site and (is_notice(task, self.site.name) or is_delivery(task, self.site)))
+
+    def _refuse(self, text: str, fault: str = "") -> None:
+        """Refuse a task of another protocol, or one that cannot be read because of a fault. Tell its run, if any."""
         if self._gate:
             self._gate.begin(None)
-        with contextlib.suppress(ValidationError, StoreError):
+        try:
             address = Address.model_validate_json(text)
-            failure = TaskFailure(**address.model_dump(), code="client", message=str(reason))
+        except ValidationError:
+            log.error("cannot read the task", error=fault)
+            return
+        if is_foreign := address.wire != WIRE:
+            reason = str(mismatch("the worker", "the coordinator", address.wire))
+            log.error("task refused", run=address.run, error=reason)
+        else:
+            reason = "the task is not understood"
+            log.error("cannot read the task", error=fault)
+        failure = TaskFailure(**address.model_dump(), code="client", message=reason, refused=is_foreign)
+        with contextlib.suppress(StoreError):
             self.stream.append(address.run, "failure", to_loop(self._allowed(failure)))
 
     def _pause(self, task: Task | TaskReference, started: float) -> None:

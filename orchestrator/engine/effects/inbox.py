@@ -24,6 +24,7 @@ from quorate.schemas.causes import Cause, classify
 from quorate.schemas.decisions import Closed, Decision, Started, read_entry
 from quorate.schemas.errors import Cancelled
 from quorate.schemas.messages import Manifest, TaskFailure
+from quorate.schemas.protocol import WIRE
 from quorate.schemas.run_records import OpenTask
 from quorate.schemas.waiting import KEY_HOLDER
 from quorate.workers.execution.site import CLAIM_S
@@ -134,6 +135,8 @@ class Inbox:
 
     def _setback(self, task: OpenTask, failure: TaskFailure, at: float) -> facts.Setback | None:
         """None if the worker says that the task cannot be done at all."""
+        if failure.wire != WIRE:  # it was sent before this coordinator was upgraded
+            return facts.Setback(task.task_id, Cause.OTHER, f"it was sent with protocol {failure.wire}", at)
         is_reconsidered = failure.refused and any(mode.asks_again(self.state, task) for mode in self.state.rules.modes)
         if task.site and (failure.pending or is_reconsidered):
             return facts.Setback(task.task_id, classify(Cause, failure.message), failure.message, at, is_pending=True)
