@@ -41,7 +41,7 @@ from quorate.orchestrator.storage.run_folder import Outcome, Version
 from quorate.orchestrator.storage.waiting import save_waiting
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.base import canonical
-from quorate.schemas.causes import Stop, classify
+from quorate.schemas.causes import Stop
 from quorate.schemas.errors import (
     BlobCorrupt,
     BlobError,
@@ -75,6 +75,7 @@ class Ending(NamedTuple):
     status: Literal["finished", "failed", "cancelled"]
     reason: str = ""
     code: str = ""
+    cause: str = ""
 
 
 def execute(
@@ -140,7 +141,7 @@ def _run(
     commits = Commits(lease.run, runtime.blobs)
     plan = replace(plan, experiment=continued(plan.experiment, runtime, lease.run))
     store_experiment(plan.experiment, runtime, lease.run)
-    if reopen and (final := commits.final()) and more_versions.is_resumable(final.status, final.reason, final.code):
+    if reopen and (final := commits.final()) and more_versions.is_resumable(final.code):
         more_versions.reopen(commits, plan.experiment)
     if not (had_ended := commits.final() is not None):
         require_write_once(runtime, lease.run)
@@ -196,8 +197,7 @@ def store_experiment(experiment: Experiment, runtime: Runtime, run: str) -> None
 
 
 def _has_ended_early(final: Final) -> bool:
-    stop = classify(Stop, final.reason)
-    return stop is Stop.SETTLED or stop.is_by_operator
+    return final.cause in (Stop.SETTLED, Stop.ON_REQUEST, Stop.REMOVED)
 
 
 def continues(known: Experiment, asked: Experiment) -> bool:
@@ -301,7 +301,8 @@ def _run_to_end(
         loop.run_to_end()
         if loop.rounds:
             loop.rounds.refinement.warn_of_failures()
-        ending = Ending("finished", loop.state.stop_reason)
+        if stop := loop.state.stop:
+            ending = Ending("finished", stop.words, cause=stop.code)
     except (RunFailed, KeyHolderUnavailable) as e:
         is_for_good = lacks_key_holder and isinstance(e, KeyHolderUnavailable)
         ending = _ending(_without_key_holder(lease) if is_for_good else e, plan.experiment, lease)
@@ -338,6 +339,8 @@ def _record_end(loop: Loop, commits: Commits, ending: Ending, outages: OutageLog
     facts: dict[str, object] = {"status": ending.status, "reason": ending.reason}
     if ending.code:
         facts["code"] = ending.code
+    if ending.cause:
+        facts["cause"] = ending.cause
     if best:
         facts["best"] = {"version": best.version, "validation": best.accuracy(best.sites)}
     loop.journal.record("finished", at, number, **facts, **_kept_at_sites(last))
@@ -366,7 +369,7 @@ def _ending(error: Exception, experiment: Experiment, lease: Lease) -> Ending:
         error = Cancelled(f"run {lease.run} was cancelled")
     status: Literal["failed", "cancelled"] = "cancelled" if isinstance(error, Cancelled) else "failed"
     trains_at_sites = experiment.sites and not experiment.evaluate.all_images
-    is_resumable = trains_at_sites and more_versions.is_resumable(status, str(error), error.code)
+    is_resumable = trains_at_sites and more_versions.is_resumable(error.code)
     return Ending(status, f"{error}; the run can be resumed" if is_resumable else str(error), error.code)
 
 

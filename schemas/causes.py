@@ -1,16 +1,17 @@
 """Why a run stops, and why a task fails, waits or is sent again.
 
-Code decides on these values. Messages, decisions and journals hold sentences instead, because every release must be
-able to read them. So each value is its sentence, in which `{}` stands for any text. `words` writes the sentence, and
-`classify` reads it. Never reword one: stored runs still use it.
+Code decides on the codes, which are stored and sent, so never change one. Their words are only for people.
 """
 
 import re
 from enum import StrEnum
 from functools import cache
-from typing import TypeVar
+from typing import Self, TypeVar
+
+from pydantic import Field, model_validator
 
 from quorate.schemas import messages
+from quorate.schemas.base import Frozen
 
 
 class Sentence(StrEnum):
@@ -26,29 +27,79 @@ class Sentence(StrEnum):
         return match.groups() if match else ()
 
 
-class Stop(Sentence):
-    """Why the current version is the last one, although the experiment allows more."""
+class Reason(Frozen):
+    """A code and its details. Any code will do, so a mode can have its own: `Reason.of("time limit", "time is up")`.
 
-    SETTLED = "the model has settled"
-    ON_REQUEST = "it was ended with `quorate finish`"
-    REMOVED = "it needs {}, which the coordinator has removed"
-    ON_HOLD = "an offline site may still return"  # always taken back; it also covers a site that is not ready
-    MEMBER_GONE = "an owner has not answered in all of rounds.retries, and every masked sum needs the same owners"
-    NO_SECOND_SUM = "a new start would sum the constants a second time, which would expose the late sites"
-    NO_IMPROVEMENT = "the validation {} has not improved since version {}"
-    BUDGETS_SPENT = "{} of {} owners have spent their privacy budget"
-    TOO_FEW_WITH_BUDGET = "{} owners have spent their privacy budget, and too few of the others answer"
-    OTHER = "{}"
+    If the code has a sentence in WORDS, the details fill its gaps. Otherwise they are the words themselves.
+    """
+
+    code: str = Field(min_length=1)
+    details: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, code: str, *details: object) -> Self:
+        """Return the reason with this code and these details."""
+        return cls(code=code, details=tuple(map(str, details)))
+
+    @model_validator(mode="after")
+    def _check_details(self) -> Self:
+        if self.code in WORDS and len(self.details) != WORDS[self.code].count("{}"):
+            raise ValueError(f"the details do not fit the code {self.code!r}")
+        return self
 
     @property
-    def is_by_operator(self) -> bool:
-        """Whether a command has ended the run. It then pauses for nobody, and can be continued later."""
-        return self in (Stop.ON_REQUEST, Stop.REMOVED)
+    def words(self) -> str:
+        """The reason for people."""
+        if self.code in WORDS:
+            return WORDS[self.code].format(*self.details)
+        return ": ".join(self.details) or self.code
 
     @property
-    def is_final(self) -> bool:
-        """Whether the run keeps no place for an absent site any more."""
-        return self.is_by_operator or self is Stop.NO_SECOND_SUM
+    def facts(self) -> dict[str, str]:
+        """The reason in an event of the journal, which both programs and people read."""
+        return {"cause": self.code, "reason": self.words}
+
+
+class Code(StrEnum):
+    """A set of codes."""
+
+    def reason(self, *details: object) -> Reason:
+        """Return the reason with this code."""
+        return Reason.of(self.value, *details)
+
+    def words(self, *details: object) -> str:
+        """Return that reason for people."""
+        return self.reason(*details).words
+
+
+class Stop(Code):
+    """Why the current version is the last one, although the experiment allows more. A mode may give another code."""
+
+    SETTLED = "settled"
+    ON_REQUEST = "on request"
+    REMOVED = "needs removed site"
+    ON_HOLD = "on hold"  # always taken back; it also covers a site that is not ready
+    MEMBER_GONE = "member gone"
+    NO_SECOND_SUM = "no second sum"
+    CANNOT_RESUME = "cannot resume"  # a stored run needs a behaviour that was deleted
+    NO_IMPROVEMENT = "no improvement"
+    BUDGETS_SPENT = "budgets spent"
+    TOO_FEW_WITH_BUDGET = "too few with budget"
+
+
+WORDS: dict[str, str] = {
+    Stop.SETTLED: "the model has settled",
+    Stop.ON_REQUEST: "it was ended with `quorate finish`",
+    Stop.REMOVED: "it needs {}, which the coordinator has removed",
+    Stop.ON_HOLD: "an offline site may still return",
+    Stop.MEMBER_GONE: "an owner has not answered in all of rounds.retries, and every masked sum needs the same owners",
+    Stop.NO_SECOND_SUM: "a new start would sum the constants a second time, which would expose the late sites",
+    Stop.CANNOT_RESUME: "it needs {}, which Quorate no longer has",
+    Stop.NO_IMPROVEMENT: "the validation {} has not improved since version {}",
+    Stop.BUDGETS_SPENT: "{} of {} owners have spent their privacy budget",
+    Stop.TOO_FEW_WITH_BUDGET: "{} owners have spent their privacy budget, and too few of the others answer",
+}
+"""The sentence of each code, with a gap for each detail."""
 
 
 class Cause(Sentence):
@@ -83,7 +134,7 @@ S = TypeVar("S", bound=Sentence)
 
 
 def classify(causes: type[S], words: str) -> S:
-    """Return the cause that a sentence gives, as in `classify(Stop, "the model has settled")`."""
+    """Return the cause that a sentence gives, as in `classify(Cause, "too stale")`."""
     return next(cause for cause in causes if _pattern(cause.value).fullmatch(words))
 
 

@@ -3,19 +3,13 @@
 import operator
 from typing import Annotated, Literal
 
-from pydantic import Field, NonNegativeInt, StringConstraints, TypeAdapter
+from pydantic import BeforeValidator, Field, NonNegativeInt, StringConstraints, TypeAdapter
 
 from quorate.schemas.base import Frozen, Name
-from quorate.schemas.causes import Stop
+from quorate.schemas.causes import Reason
 from quorate.schemas.messages import ALL, BlobRef, Description, Manifest, TaskFailure
+from quorate.schemas.migrations import causes as stored_causes
 from quorate.schemas.run_records import OpenTask
-
-SETTLED = Stop.SETTLED.value
-ON_REQUEST = Stop.ON_REQUEST.value
-ON_HOLD = Stop.ON_HOLD.value
-NO_SECOND_SUM = Stop.NO_SECOND_SUM.value
-MEMBER_GONE = Stop.MEMBER_GONE.value
-"""The reasons of `Stopped` as they are stored."""
 
 
 class DecisionHeader(Frozen):
@@ -153,10 +147,10 @@ class Joined(DecisionHeader):
 
 
 class Stopped(DecisionHeader):
-    """The current version is the last one, although the experiment allows more. An empty reason takes that back."""
+    """The current version is the last one, although the experiment allows more. No reason takes that back."""
 
     kind: Literal["stopped"] = "stopped"
-    reason: str
+    reason: Reason | None
 
 
 Decision = Annotated[
@@ -176,7 +170,7 @@ Decision = Annotated[
     | Invited,
     Field(discriminator="kind"),
 ]
-DECISION: TypeAdapter[Decision] = TypeAdapter(Decision)
+DECISION: TypeAdapter[Decision] = TypeAdapter(Annotated[Decision, BeforeValidator(stored_causes.decision)])
 
 
 def read_entry(author: str, body: str) -> Manifest | TaskFailure | Decision:

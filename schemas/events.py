@@ -411,6 +411,7 @@ class OnlineEvent(Facts):
 class StoppedEvent(Facts):
     """The current version is the last one, although the experiment allows more. Its evaluation follows."""
 
+    cause: str = ""
     reason: str = ""
 
 
@@ -449,12 +450,14 @@ class RecoveredEvent(Facts):
 class FinishedEvent(Facts):
     """The run ended. best: its best version and that one's score. private: the ids of private states at sites.
 
+    cause: the code of the reason for which it has finished early. code: that of its failure.
     Only a `snapshot`, the copy of a single version, can end with the status `unfinished`.
     """
 
     status: Literal["finished", "failed", "cancelled", "unfinished"]
     reason: str = ""
     code: str = ""
+    cause: str = ""
     best: dict[str, Any] = {}
     private: dict[str, str] = {}
     snapshot: bool = False

@@ -5,12 +5,13 @@ A commit is the only checkpoint. It holds everything that a loop needs to contin
 
 import operator
 from collections.abc import Collection, Mapping
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
-from pydantic import Field, NonNegativeInt
+from pydantic import BeforeValidator, Field, NonNegativeInt, TypeAdapter
 
 from quorate.schemas.base import WIRE, Frozen, Name, Wire
 from quorate.schemas.messages import ALL, BlobRef, Description, Kind, Manifest, Portion
+from quorate.schemas.migrations import causes as stored_causes
 from quorate.schemas.names import assigned
 from quorate.schemas.scores.class_scores import Predictions, named_score
 
@@ -222,6 +223,13 @@ class Event(Frozen):
     facts: dict[str, Any] = {}
 
 
+def read_event(line: str | bytes) -> Event:
+    """Parse a line of a stored journal. Raises ValidationError."""
+    event = Event.model_validate_json(line)
+    facts = stored_causes.facts(event.event, event.facts)
+    return event if facts is event.facts else event.model_copy(update={"facts": facts})
+
+
 class Commit(Frozen):
     """A committed version: `versions/{n}.json`, written once.
 
@@ -309,8 +317,9 @@ def home(client: str, assignment: Mapping[str, str], groups: Collection[str]) ->
 class Final(Frozen):
     """The end of a run: `final.json`, written once.
 
-    code: that of the `RunFailed` that ended it; releases up to 0.8 stored none. best: the best version by validation,
-    if it is known. setting: that of the last evaluation, if the run has stopped early. An absent site still needs it.
+    code: that of the `RunFailed` that ended it. cause: the code of the reason for which it has finished early.
+    best: the best version by validation, if it is known.
+    setting: that of the last evaluation, if the run has stopped early. An absent site still needs it.
     """
 
     wire: Wire = WIRE
@@ -318,7 +327,11 @@ class Final(Frozen):
     status: Literal["finished", "failed", "cancelled"]
     reason: str = ""
     code: str = Field(default="", exclude_if=operator.not_)
+    cause: str = Field(default="", exclude_if=operator.not_)
     version: NonNegativeInt
     journal: BlobRef
     best: Candidate | None = Field(default=None, exclude_if=lambda best: best is None)
     setting: BlobRef | None = Field(default=None, exclude_if=operator.not_)
+
+
+STORED_FINAL: TypeAdapter[Final] = TypeAdapter(Annotated[Final, BeforeValidator(stored_causes.ending)])

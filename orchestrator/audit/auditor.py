@@ -20,7 +20,7 @@ from quorate.schemas.base import Frozen
 from quorate.schemas.errors import BlobCorrupt, BlobError, BlobMissing, CodecError
 from quorate.schemas.messages import OWN, BlobRef
 from quorate.schemas.report import Report
-from quorate.schemas.run_records import Commit, Event, Final
+from quorate.schemas.run_records import Commit, Final, read_event
 
 
 class AuditResult(Frozen):
@@ -69,7 +69,7 @@ def audit_folder(folder: Path) -> AuditResult:
     try:
         for number, line in enumerate(journal.lines(folder), start=1):
             try:
-                history.add(Event.model_validate_json(line))
+                history.add(read_event(line))
             except ValidationError as e:
                 violations.append(f"journal.jsonl: line {number} cannot be read: {_first_line(e)}")
     except OSError as e:

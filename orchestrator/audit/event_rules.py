@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pydantic import ValidationError
 
 from quorate.orchestrator.audit.sum_rules import MaskedSums
-from quorate.schemas.causes import Stop, classify
+from quorate.schemas.causes import Stop
 from quorate.schemas.events import ClosedEvent, DeferredEvent
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
@@ -50,6 +50,7 @@ class History:
     of (client, base, group) counts. postponed: pending updates that the round now closing does not count.
     voided: clients whose update in this round became void because a merge ended their group.
     refusing: sites that do not take part. changes: how far each version has moved the model, since the first one.
+    stop: the code with which the run has stopped at this version.
     deferred: how the run has started early. first_version: the one from which the training has started anew.
 
     By group, tried: clients asked since its round was opened or retried; merges: versions at which its model changed.
@@ -90,6 +91,7 @@ class History:
     sums: MaskedSums | None = None
     deferred: DeferredEvent | None = None
     first_version: int = 0
+    stop: str = ""
 
     def add(self, event: Event) -> None:
         """Check the next event and apply it."""
@@ -279,6 +281,7 @@ class History:
         self.changes = [] if (change := event.facts.get("change")) is None else [*self.changes, change]
         for of in (self.asked, self.retries, self.tried):
             of.pop(group, None)
+        self.stop = ""
         self.postponed.clear()
         self.voided.clear()
 
@@ -340,6 +343,22 @@ class History:
         share = contraction(self.changes) if any(self.lags) else 1.0
         return bool(self.changes) and share * self.changes[-1] < (self.spec.tolerance or 0)
 
+    def _stopped(self, event: Event) -> None:
+        self.stop = event.facts["cause"]
+
+    def _may_stop_for(self, cause: str) -> bool:
+        """Whether the run may finish early with this code. For one of a mode, it must have stopped at this version."""
+        match cause:
+            case "" | Stop.ON_HOLD:
+                return False
+            case Stop.SETTLED:
+                return self.may_stop or self._has_settled()
+            case Stop.NO_IMPROVEMENT | Stop.BUDGETS_SPENT | Stop.TOO_FEW_WITH_BUDGET:
+                return self.may_stop
+            case Stop.ON_REQUEST | Stop.MEMBER_GONE:  # some stored journals lack their `stopped`
+                return True
+        return cause == self.stop
+
     def _finished(self, event: Event) -> None:
         self.end = event
         if event.version != self.version:
@@ -347,8 +366,7 @@ class History:
         status, reason = event.facts["status"], event.facts["reason"]
         if status not in ("finished", "failed", "cancelled") or (status != "finished" and not reason):
             self.report(f"the run ended with status {status!r} and reason {reason!r}")
-        stop = classify(Stop, reason)
-        has_stopped = stop.is_final or stop is Stop.MEMBER_GONE or (reason and (self.may_stop or self._has_settled()))
+        has_stopped = self._may_stop_for(event.facts.get("cause", ""))
         last = self.first_version + self.spec.versions
         if status == "finished" and self.tasks and self.version != last and not has_stopped:
             self.report(f"the run finished at version {self.version} of {last}")
@@ -366,5 +384,5 @@ _RULES: dict[str, Callable[[History, Event], None]] = {
     "described": History._described, "joined": History._described, "asked": History._asked,
     "answered": History._answered, "accepted": History._admitted, "late": History._admitted,
     "rejected": History._rejected, "lost": History._lost, "retried": History._retried, "closed": History._closed,
-    "deferred": History._deferred, "finished": History._finished,
+    "deferred": History._deferred, "stopped": History._stopped, "finished": History._finished,
 }  # fmt: skip

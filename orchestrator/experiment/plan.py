@@ -18,7 +18,7 @@ from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.straggler_policy import Reason, StragglerPolicy
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.base import Choice
-from quorate.schemas.decisions import NO_SECOND_SUM
+from quorate.schemas.causes import Stop
 from quorate.schemas.experiment import Data, Experiment, Setting, Simulate, with_values
 from quorate.schemas.messages import Description
 from quorate.schemas.no_effect import NoEffect
@@ -144,7 +144,7 @@ class Plan:
         if self.versions == 1 and (model.standardise or self.experiment.method_profile.sums_validation_images):
             found += ["the opening round takes the only version, so the model learns nothing (raise rounds.versions)"]
         if self.experiment.rounds.restart and not self.experiment.may_restart:
-            found += [f"rounds.restart has no effect with masks, because {NO_SECOND_SUM} (leave it out)"]
+            found += [f"rounds.restart has no effect with masks, because {Stop.NO_SECOND_SUM.words()} (leave it out)"]
         if self.versions:
             found += under("selector.params", own_warnings(self.selector, "param_warnings", self.experiment))
         return [*found, *self._unused_plugin_warnings()]

@@ -67,7 +67,7 @@ def _may_go_on(runtime: Runtime, commits: Commits) -> bool:
     if keys.experiment(commits.run) not in runtime.blobs.keys(keys.experiment(commits.run)):
         return False
     final = commits.final()
-    return not final or final.status == "finished" or more_versions.is_resumable(final.status, final.reason, final.code)
+    return not final or final.status == "finished" or more_versions.is_resumable(final.code)
 
 
 def _candidates(experiment: Experiment, environment: Settings, *, is_given: bool) -> Iterator[Places]:

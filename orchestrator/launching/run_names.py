@@ -74,7 +74,7 @@ def ending(runtime: Runtime, name: str) -> tuple[str, str] | None:
     """The final status of a run and its reason, from `runs/` or from the store. None if it has not ended."""
     path = FOLDER / name / "report.json"
     saved = read_report(path) if exists(path) else None
-    may_have_gone_on = saved and (saved.status == "finished" or is_resumable(saved.status, saved.reason, saved.code))
+    may_have_gone_on = saved and (saved.status == "finished" or is_resumable(saved.code))
     is_stored = saved is None or (may_have_gone_on and runs.exists(runtime, name))
     ended = Commits(name, runtime.blobs).final() if is_stored else saved
     return (ended.status, one_line(ended.reason, 500)) if ended else None
@@ -83,7 +83,7 @@ def ending(runtime: Runtime, name: str) -> tuple[str, str] | None:
 def can_reopen(runtime: Runtime, name: str, experiment: Experiment) -> bool:
     """Whether the run has failed for lack of sites, and can go on with this experiment. Raises ConfigError."""
     final = Commits(name, runtime.blobs).final() if experiment.sites else None
-    if final is None or not is_resumable(final.status, final.reason, final.code):
+    if final is None or not is_resumable(final.code):
         return False
     return runs.continues(in_project(runs.stored_experiment(runtime, name), experiment), experiment)
 

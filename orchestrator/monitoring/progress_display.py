@@ -23,8 +23,7 @@ from quorate.schemas import events, exposure
 from quorate.schemas._site_classes import overview
 from quorate.schemas.advice import Command
 from quorate.schemas.base import Facts, set_to
-from quorate.schemas.causes import Cause, classify
-from quorate.schemas.decisions import ON_HOLD
+from quorate.schemas.causes import Cause, Stop, classify
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import DeliveredEvent, DescribedEvent
 from quorate.schemas.experiment import Experiment
@@ -284,7 +283,7 @@ class ProgressDisplay(LiveDisplay):
             case events.ExtendedEvent():
                 self._tell(f"{version} going on to version {max(facts.versions, self.versions)}")
             case events.StoppedEvent():
-                self._stopped(event.version, facts.reason)
+                self._stopped(event.version, facts)
             case events.RetriedEvent():
                 line = f"{self._open_version(event)} {counted(facts.accepted, 'update')} at the deadline, asking again"
                 self._print_once("retried", "", line)
@@ -416,13 +415,13 @@ class ProgressDisplay(LiveDisplay):
         for warning in self.totals.final_warnings():
             self._tell(f"warning: {warning}")
 
-    def _stopped(self, version: int, reason: str) -> None:
-        self.is_on_hold = reason == ON_HOLD
+    def _stopped(self, version: int, facts: events.StoppedEvent) -> None:
+        self.is_on_hold = facts.cause == Stop.ON_HOLD
         if self.is_on_hold:
             model = held_model(is_protected=self.experiment.is_protected)
             self._tell(f"{self._label(version)} scoring this version as {model}, while {self._absences()}")
         else:
-            self._tell(f"{self._label(version)} this is the last version, because {reason}")
+            self._tell(f"{self._label(version)} this is the last version, because {facts.reason}")
             self.versions = version
 
     def _absences(self) -> str:

@@ -15,7 +15,7 @@ from quorate.orchestrator.outcome.reviews import review_at
 from quorate.orchestrator.outcome.untested import untested_in
 from quorate.schemas import events as kinds
 from quorate.schemas.advice import Command, Flag
-from quorate.schemas.causes import Stop, classify
+from quorate.schemas.causes import Stop
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.events import AcceptedEvent, AnsweredEvent, AskedEvent, ClosedEvent, Update, of_type
 from quorate.schemas.exposure import MOST_NAMED
@@ -33,7 +33,7 @@ from quorate.schemas.run_records import Event, LedgerEntry
 UP, DOWN = ("accepted", "late", "rejected"), ("asked",)
 """Events that carry the bytes of an update, and of a model."""
 
-_UNEXPECTED = (Stop.MEMBER_GONE, Stop.NO_SECOND_SUM, Stop.REMOVED)
+_UNEXPECTED = (Stop.MEMBER_GONE, Stop.NO_SECOND_SUM, Stop.CANNOT_RESUME, Stop.REMOVED)
 """Reasons for an early end that the result warns of."""
 
 
@@ -142,7 +142,7 @@ def _warnings(events: Iterable[Event], evaluations: Evaluations) -> Iterator[str
                 yield f"the run paused before a sum that would single out {joined(facts.unagreed, MOST_NAMED)}"
             case kinds.PausedEvent():
                 yield f"the run paused: {facts.reason}"
-            case kinds.FinishedEvent() if classify(Stop, facts.reason) in _UNEXPECTED:
+            case kinds.FinishedEvent() if facts.cause in _UNEXPECTED:
                 yield f"the run has ended early, because {facts.reason}"
     yield from absences.refusals(evaluations.refused)
     yield from stored_folds.warnings(evaluations)

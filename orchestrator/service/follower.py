@@ -13,7 +13,7 @@ from quorate.orchestrator.monitoring.broadcast import Broadcast
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.orchestrator.service.overview import NO_ROOM, obstacle
 from quorate.orchestrator.service.spool import Ending, Job, Progress, Spool
-from quorate.schemas.run_records import Event
+from quorate.schemas.run_records import Event, read_event
 from quorate.schemas.waiting import COORDINATOR
 
 POLL_S = 0.2
@@ -71,7 +71,7 @@ class Follower:
                     break
                 self.offset += len(line)
                 with suppress(ValidationError):  # a loop was killed within this line
-                    yield Event.model_validate_json(line)
+                    yield read_event(line)
         if progress.waiting and progress.waiting != self.waiting:
             self.waiting = progress.waiting
             yield progress.waiting.model_copy(update={"facts": progress.waiting_now().model_dump()})

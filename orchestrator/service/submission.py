@@ -138,7 +138,7 @@ def _status(job: Job, experiment: Experiment) -> str:
     report = read_report(path)
     if report.status == "finished":
         return "finished"
-    is_resumable = more_versions.is_resumable(report.status, report.reason, report.code)
+    is_resumable = more_versions.is_resumable(report.code)
     return "stopped" if experiment.sites and is_resumable else "over"
 
 

@@ -17,7 +17,7 @@ from quorate.orchestrator.storage import keys
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import BlobCorrupt, BlobError, BlobExists, BlobMissing
 from quorate.schemas.messages import BlobRef
-from quorate.schemas.run_records import Commit, Event, Final
+from quorate.schemas.run_records import STORED_FINAL, Commit, Event, Final, read_event
 
 if TYPE_CHECKING:  # importing torch takes seconds, and whoever only looks at a run needs no tensors
     from quorate.compute.tensors import Tensors
@@ -129,7 +129,7 @@ class Commits:
     def final(self) -> Final | None:
         """How the run ended, or None if it has not ended."""
         try:
-            return Final.model_validate_json(self.blobs.read(keys.final(self.run), limit=LARGEST))
+            return STORED_FINAL.validate_json(self.blobs.read(keys.final(self.run), limit=LARGEST))
         except BlobMissing:
             return None
         except ValidationError as e:
@@ -249,7 +249,7 @@ def _lines(events: Iterable[Event]) -> bytes:
 
 
 def _parsed(lines: bytes) -> list[Event]:
-    return [Event.model_validate_json(line) for line in lines.splitlines()]
+    return [read_event(line) for line in lines.splitlines()]
 
 
 def put_once(blobs: BlobStore, key: str, data: bytes) -> BlobRef:

@@ -16,7 +16,7 @@ from quorate.infra.disk import files
 from quorate.infra.disk.file_status import exists
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.short_names import short_names_in
-from quorate.schemas.run_records import Event
+from quorate.schemas.run_records import Event, read_event
 
 FILE = "journal.jsonl"
 LONGEST = 64 * 2**20
@@ -81,13 +81,13 @@ def read_ends(folder: Path) -> list[Event]:
     with _reading(path), files.open_regular(path) as file:
         first = file.readline(LONGEST)
         file.seek(max(file.tell(), os.fstat(file.fileno()).st_size - 65_536))
-        return [Event.model_validate_json(line) for line in (first, *file.read().splitlines()[-1:]) if line]
+        return [read_event(line) for line in (first, *file.read().splitlines()[-1:]) if line]
 
 
 def _events(folder: Path) -> Iterator[Event]:
     if exists(folder / FILE):
         with _reading(folder / FILE):
-            yield from map(Event.model_validate_json, lines(folder))
+            yield from map(read_event, lines(folder))
 
 
 @contextmanager

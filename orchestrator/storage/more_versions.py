@@ -5,8 +5,6 @@ So its result is that of a run that had as many versions from the start.
 `quorate run --help` lists the keys that may change.
 """
 
-import re
-
 from quorate.infra.object_store.blobs import BlobStore
 from quorate.infra.terminal.formatting import dotted
 from quorate.orchestrator.storage import keys
@@ -19,12 +17,6 @@ from quorate.schemas.run_records import Commit
 
 COUNTS = ("in_flight", "quorum", "floor")
 """The keys of `rounds` that may grow with the sites."""
-
-LACK_OF_SITES = re.compile(r"version \d+ of run \S+ got |run \S+: ")
-"""How the reason begins if a run has failed below its floor, by a refusal, or before version 0.
-
-It is only for runs of releases up to 0.8, which stored no code.
-"""
 
 
 def is_extension(known: Experiment, asked: Experiment) -> bool:
@@ -39,11 +31,9 @@ def conflicts(known: Experiment, asked: Experiment) -> list[str]:
     return [key for key in differing if not any(other.startswith(f"{key}.") for other in differing)]
 
 
-def is_resumable(status: str, reason: str, code: str = "") -> bool:
-    """Whether a run with sites that has ended like this can go on. One whose merge has failed cannot."""
-    if code:
-        return code in (RunFailed.code, QuorumError.code)
-    return status == "failed" and LACK_OF_SITES.match(reason) is not None
+def is_resumable(code: str) -> bool:
+    """Whether a run with sites that has ended with this code can go on. One whose merge has failed cannot."""
+    return code in (RunFailed.code, QuorumError.code)
 
 
 def reopen(commits: Commits, experiment: Experiment) -> None:
@@ -52,7 +42,7 @@ def reopen(commits: Commits, experiment: Experiment) -> None:
     Raises ConfigError if the run has failed for good, or if an earlier release has deleted what the next version needs.
     """
     final, last = commits.final(), commits.last()
-    can_go_on = final and experiment.sites and is_resumable(final.status, final.reason, final.code)
+    can_go_on = final and experiment.sites and is_resumable(final.code)
     if final and final.status != "finished" and not can_go_on:
         ended = "has failed" if final.status == "failed" else "was cancelled"
         raise ConfigError(f"run {commits.run} {ended}, so it gets no more versions")

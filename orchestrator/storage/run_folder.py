@@ -9,10 +9,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import yaml
-from pydantic import ValidationError
+from pydantic import BeforeValidator, TypeAdapter, ValidationError
 
 from quorate.infra.disk import files
 from quorate.infra.disk.file_status import exists, is_file
@@ -32,6 +32,7 @@ from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.visitors import VisitorsChoice
+from quorate.schemas.migrations import causes as stored_causes
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event, home
 from quorate.schemas.splits import SplitRecord
@@ -188,10 +189,13 @@ def read_report(path: Path) -> Report:
     return report.model_copy(update={"run": _name_of(path.parent) or report.run})
 
 
+_STORED_REPORT: TypeAdapter[Report] = TypeAdapter(Annotated[Report, BeforeValidator(stored_causes.report)])
+
+
 def stored_report(path: Path) -> Report:
     """The same with the name that the run began with, by which the store and the sites know it."""
     try:
-        return Report.model_validate_json(files.read_whole(path, LARGEST))
+        return _STORED_REPORT.validate_json(files.read_whole(path, LARGEST))
     except FileNotFoundError:
         raise ConfigError(f"there is no {path}", hint=Command("runs") + " lists what there is") from None
     except (OSError, ValidationError) as e:

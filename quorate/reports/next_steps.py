@@ -32,7 +32,7 @@ def after_run(report: Report, folder: Path, experiment: Mapping[str, Any], file:
     run = report.run
     if report.status != "finished":
         yield Step("see what happened", Command("report", run, Flag("verbose")))
-        may_go_on = experiment.get("sites") and is_resumable(report.status, report.reason, report.code)
+        may_go_on = experiment.get("sites") and is_resumable(report.code)
         if may_go_on and _has_own_name(folder):
             yield Step("try again", Command("run", Flag("resume", run)))
         return

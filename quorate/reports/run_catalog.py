@@ -162,7 +162,7 @@ class RunCatalog:
             report = read_report(FOLDER / name / REPORT)
         except ConfigError:  # whoever reads the folder says what is wrong with it
             return True
-        if is_resumable(report.status, report.reason, report.code):
+        if is_resumable(report.code):
             with contextlib.suppress(BlobError, SettingsError):
                 self.blobs.read(keys.experiment(name), limit=LARGEST_EXPERIMENT)
                 return Commits(name, self.blobs).final() is not None
@@ -271,6 +271,7 @@ def _timeline(
         run=name,
         status=end.status if end else "running" if more.get("owner") else "unfinished",
         reason=end.reason if end else "",
+        cause=builder.end.cause if builder.end else "",
         method=experiment.get("method", {}).get("name", ""),
         protection=builder.start.with_split_numbers(bool(report and report.split_numbers)).protection,
         protection_label=protection_label(experiment),

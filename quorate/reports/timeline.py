@@ -16,7 +16,8 @@ from quorate.infra.state_store.stream import Entry
 from quorate.orchestrator.outcome.pace import Pacing
 from quorate.reports.incidents import Incidents
 from quorate.schemas import events as kinds
-from quorate.schemas.decisions import ON_HOLD, Asked, Decision, Expired, Postponed, Resent, Retried, Started, read_entry
+from quorate.schemas.causes import Stop
+from quorate.schemas.decisions import Asked, Decision, Expired, Postponed, Resent, Retried, Started, read_entry
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.evaluations import Evaluations, mean
 from quorate.schemas.from_events.measure import measured
@@ -137,7 +138,7 @@ class TimelineBuilder:
                 self._append("resent", Resending(**again, clients=self.asked.get(facts.task, ())))
             case kinds.DeferredEvent():
                 self.open["news"] = facts.line
-            case kinds.StoppedEvent() if facts.reason == ON_HOLD:
+            case kinds.StoppedEvent() if facts.cause == Stop.ON_HOLD:
                 self.open["follows_hold"] = True
             case kinds.RetriedEvent():
                 self.open["retries"] = self.open.get("retries", 0) + 1

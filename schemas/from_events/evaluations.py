@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from quorate.schemas.decisions import ON_HOLD
+from quorate.schemas.causes import Stop
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import EARLY, DeferredEvent, first
 from quorate.schemas.from_events._questions import Answers
@@ -78,7 +78,7 @@ class EarlyStart:
                 self.deferred = first([event], DeferredEvent)
             case "joined":
                 self.joined.setdefault(event.facts.get("site", ""), event.version)
-            case "stopped" if event.facts.get("reason") == ON_HOLD:
+            case "stopped" if event.facts.get("cause") == Stop.ON_HOLD:
                 self.held.add(event.version)
             case "closed" if event.facts.get("starts_anew"):
                 self.first_version = event.version

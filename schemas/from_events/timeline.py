@@ -116,6 +116,7 @@ class RunTimeline(Frozen):
     run: Name
     status: Status
     reason: str = ""
+    cause: str = Field(default="", exclude=True, description="the code of the reason for an early finish")
     method: str = ""
     protection: str = Field(default="", exclude=True, description="whether updates are masked or the model is private")
     protection_label: str = Field(default="", exclude=True, description="the same in a few words; empty if unknown")

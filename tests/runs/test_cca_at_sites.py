@@ -17,7 +17,7 @@ from quorate.learning.linear import cca
 from quorate.learning.methods.cca import GAINS, TRAIN, VAL, Cca
 from quorate.orchestrator.experiment.loader import plan
 from quorate.reports import short_report
-from quorate.schemas.decisions import SETTLED
+from quorate.schemas.causes import Stop
 from quorate.schemas.errors import ConfigError
 from tests.support.four_sites import FOUR
 from tests.support.hospitals import Federation, Trouble
@@ -67,7 +67,7 @@ def joint(**changes):
 
 def test_two_rounds_beat_zero_shot(sites, sums):
     report = sites.run(joint()).report
-    assert (report.status, report.reason, report.version) == ("finished", SETTLED, 2)
+    assert (report.status, report.reason, report.version) == ("finished", Stop.SETTLED.words(), 2)
     assert (sums[-1][TRAIN][-1], sums[-1][VAL][-1], sums[-1][GAINS][0, 0]) == (160, 80, 80)
     assert report.accuracy.mean > fmean(report.accuracy.zero_shot.values()) + 0.05
 
@@ -85,7 +85,7 @@ def test_a_delay_changes_nothing(sites, sums, masks, trouble):
     else:
         sites.seconds = {"west": 20}
     report = sites.run(experiment).report
-    assert report.reason == SETTLED and report.version <= (2 if masks else 5)
+    assert report.reason == Stop.SETTLED.words() and report.version <= (2 if masks else 5)
     assert sums[-1] is not healthy
     torch.testing.assert_close(sums[-1], healthy, atol=1e-5, rtol=1e-5)
 

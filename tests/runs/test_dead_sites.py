@@ -6,7 +6,7 @@ import pytest
 
 from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.engine.core.site_status import GONE_S, RETURN_S, RETURN_SHARE
-from quorate.schemas.decisions import ON_HOLD, ON_REQUEST, SETTLED
+from quorate.schemas.causes import Stop
 from quorate.schemas.run_records import OpenTask
 from quorate.workers.execution.site import CLAIM_S
 from tests.support.four_sites import NARROW, four, images, joint, sites
@@ -39,7 +39,7 @@ def test_the_others_deliver_a_model_at_once_and_end_after_a_deadline(name, sites
     delivered, (finished,) = events(seen, "delivered")[0], events(seen, "finished")
     assert delivered.at < 15 and list(delivered.facts["left_out"]) == ["south"]
     assert finished.at == pytest.approx(DEADLINE_S, abs=5)
-    ending = ("", 7) if name == "fixed versions" else (SETTLED, delivered.version)
+    ending = ("", 7) if name == "fixed versions" else (Stop.SETTLED.words(), delivered.version)
     assert (outcome.report.status, finished.facts["reason"], finished.version) == ("finished", *ending)
     assert [(absent.name, absent.counted) for absent in outcome.report.missing] == [("south", 1)]
 
@@ -94,12 +94,12 @@ def test_a_run_of_one_version_waits_for_the_site(sites):
 
 def test_finish_ends_the_hold(sites):
     def finish(event):
-        if event.facts.get("reason") == ON_HOLD:
+        if event.facts.get("reason") == Stop.ON_HOLD.words():
             FileState(sites.root / "state").flag("r", "finish")
 
     sites.troubles = [Trouble("south", "train", 1, inf)]
     (finished,) = events(sites.run(joint(**FIXED), watch=finish).events, "finished")
-    assert finished.facts["reason"] == ON_REQUEST and finished.at < 15
+    assert finished.facts["reason"] == Stop.ON_REQUEST.words() and finished.at < 15
 
 
 @pytest.mark.slow

@@ -17,7 +17,8 @@ from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.activity import Activity
-from quorate.schemas.decisions import ON_HOLD, Sent
+from quorate.schemas.causes import Stop
+from quorate.schemas.decisions import Sent
 from quorate.schemas.messages import STILL_ENCODING, Manifest
 from quorate.schemas.run_records import OpenTask
 from tests.support.embedded import Killed
@@ -97,7 +98,7 @@ def test_the_early_training_is_given_up_as_soon_as_the_site_is_ready(images, tmp
     (joined,), lost = events(seen, "joined"), events(seen, "lost")
     restart = next(closed for closed in events(seen, "closed") if closed.facts.get("starts_anew"))
     assert restart.version == joined.version + 1
-    assert ON_HOLD not in [stop.facts["reason"] for stop in events(seen, "stopped")]
+    assert Stop.ON_HOLD.words() not in [stop.facts["reason"] for stop in events(seen, "stopped")]
     assert {event.client for event in lost} == READY and {event.facts["reason"] for event in lost} == {"started anew"}
     assert owners(with_south(outcome)[0]) == set(FOUR)
 

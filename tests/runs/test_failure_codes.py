@@ -8,6 +8,7 @@ import quorate
 from quorate.orchestrator.engine.core import errors
 from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.schemas.errors import AggregationError, Cancelled, QuorumError, RunFailed
+from quorate.schemas.migrations import causes as stored_causes
 from tests.support.hospitals import Federation, Trouble, federated, painted
 from tests.support.toys import experiment, paint
 
@@ -29,7 +30,8 @@ def test_the_codes_stay_as_they_are_stored():
     ],
 )
 def test_the_code_decides_and_the_wording_only_without_one(reason, code, can_go_on):
-    assert is_resumable("failed", reason, code) == can_go_on
+    final = stored_causes.ending({"status": "failed", "reason": reason, "code": code})
+    assert is_resumable(final["code"]) == can_go_on
 
 
 def test_a_run_goes_on_after_a_failure_in_other_words(tmp_path, monkeypatch):

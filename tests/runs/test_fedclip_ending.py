@@ -8,7 +8,7 @@ import quorate
 from quorate.learning.methods._training_error import ERROR, followed
 from quorate.learning.methods.fedclip import FedClip
 from quorate.learning.training import Recipe
-from quorate.schemas.decisions import SETTLED
+from quorate.schemas.causes import Stop
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.presets import HIDDEN_UNITS
 from tests.support import toys
@@ -22,7 +22,7 @@ __all__ = ["images", "sites"]
 def test_a_run_without_errors_ends_after_seven_versions(sites):
     outcome = sites.run(joint(method=NARROW, sites=["east"]))
     assert [e.facts["change"] for e in events(outcome.events, "closed")] == [0.5**n for n in range(1, 8)]
-    assert outcome.report.reason == SETTLED
+    assert outcome.report.reason == Stop.SETTLED.words()
 
 
 @pytest.mark.slow
@@ -39,7 +39,7 @@ def test_the_stale_model_of_a_slow_site_holds_back_neither_the_error_nor_the_end
     closed = [e.facts for e in events(outcome.events, "closed")]
     assert closed[2]["stand_ins"] == closed[-1]["stand_ins"] == ["west"]
     assert [facts["change"] for facts in closed] == pytest.approx([0.5**n for n in range(1, len(closed) + 1)], abs=1e-4)
-    assert len(closed) == 7 and outcome.report.reason == SETTLED
+    assert len(closed) == 7 and outcome.report.reason == Stop.SETTLED.words()
 
 
 def test_a_run_that_has_not_learned_goes_on(sites, tmp_path):

@@ -18,7 +18,7 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Choice
-from quorate.schemas.decisions import MEMBER_GONE
+from quorate.schemas.causes import Stop
 from quorate.schemas.errors import ConfigError
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR
@@ -83,7 +83,7 @@ def test_a_method_hides_each_owner_or_refuses_masks(name, defaults, images, tmp_
     members = [{owner for owner, _ in keys} for keys in observer.sums]
     if name == "logistic":  # it waits for everybody, and ends when an owner has left
         assert members == [{f"{owner}-0" for owner in OWNERS}] * report.version
-        assert (report.status, report.reason) == ("finished", MEMBER_GONE)
+        assert (report.status, report.reason) == ("finished", Stop.MEMBER_GONE.words())
     else:
         assert report.version == len(members) == 6
         assert {"dies-0", "slow-0"} <= set.union(*members) - set.intersection(*members)

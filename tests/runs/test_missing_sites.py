@@ -15,7 +15,7 @@ from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports.html import data, page
 from quorate.reports.run_catalog import saved_timeline
-from quorate.schemas.decisions import SETTLED
+from quorate.schemas.causes import Stop
 from quorate.use.export import model_card
 from tests.support.card_data import told
 from tests.support.format_runs import printed
@@ -117,6 +117,10 @@ def test_a_submitted_run_is_submitted_anew(sites: Federation) -> None:
 @pytest.mark.slow
 def test_a_model_that_has_settled_is_no_worry(sites: Federation) -> None:
     finish(sites)
-    text = rendered(reason=SETTLED, versions=20)
-    assert f"finished, version 3: {SETTLED}" in text and "3 of 20" not in text and "Who was missing" not in text
-    assert "ended at version 3 of 20" in rendered(reason="it was ended with `quorate finish`", versions=20)
+    text = rendered(**Stop.SETTLED.reason().facts, versions=20)
+    assert (
+        f"finished, version 3: {Stop.SETTLED.words()}" in text
+        and "3 of 20" not in text
+        and "Who was missing" not in text
+    )
+    assert "ended at version 3 of 20" in rendered(**Stop.ON_REQUEST.reason().facts, versions=20)

@@ -11,10 +11,10 @@ from itertools import groupby
 from pathlib import Path
 
 import pytest
+from quorate.schemas.earlier_defaults import RELEASES
 
 from quorate.infra.state_store.state import FileState
-from quorate.schemas.decisions import ON_HOLD
-from quorate.schemas.earlier_defaults import RELEASES
+from quorate.schemas.causes import Reason, Stop
 from tests.support.embedded import Killed
 from tests.support.four_sites import NARROW, images, joint
 from tests.support.hospitals import PENDING, REFUSES, Trouble
@@ -76,8 +76,11 @@ def in_words(kind, facts):
         return f"{facts['tasks'][0]['kind']} {named([t['site'] for t in facts['tasks']])}" if facts["tasks"] else kind
     if kind == "finished":
         return facts["status"]
+    if kind == "stopped" and not facts["reason"]:
+        return "go on"
     if kind == "stopped":
-        return {ON_HOLD: "hold", "": "go on"}.get(facts["reason"], f"stop ({facts['reason']})")
+        reason = Reason(**facts["reason"])
+        return "hold" if reason.code == Stop.ON_HOLD else f"stop ({reason.words})"
     if kind == "closed":
         return f"v{facts['version'] + 1} of {named([owner for _, owner in facts['counted']]) or 'a new start'}"
     sites = named([site for key in ("sites", "missing", "expected") for site in facts.get(key, ())])

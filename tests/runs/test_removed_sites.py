@@ -7,7 +7,7 @@ from quorate.orchestrator.privacy import key_holder_client
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.privacy.key_holder_server import answer
 from quorate.orchestrator.run import execute
-from quorate.schemas.causes import Stop, classify
+from quorate.schemas.causes import Stop
 from quorate.schemas.errors import KeyHolderUnavailable
 from quorate.schemas.waiting import KEY_HOLDER
 from tests.support.four_sites import FOUR, images, joint
@@ -39,8 +39,7 @@ def scored_at_end(outcome):
 
 def assert_ends_with(outcome, version, without, by):
     report = outcome.report
-    assert (report.status, report.version, classify(Stop, report.reason)) == ("finished", version, Stop.REMOVED)
-    assert Stop.REMOVED.details(report.reason) == (without,)
+    assert (report.status, report.version, report.reason) == ("finished", version, Stop.REMOVED.words(without))
     assert any(report.reason in warning for warning in report.warnings)
     assert outcome.events[-1].at <= by + NOTICE_S
 

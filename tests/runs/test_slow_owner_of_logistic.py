@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.learning.methods.logistic import Logistic
-from quorate.schemas.decisions import SETTLED
+from quorate.schemas.causes import Stop
 from tests.support.four_sites import images, joint  # noqa: F401
 from tests.support.hospitals import Federation
 
@@ -42,4 +42,4 @@ def test_a_run_ends_sooner_only_beside_a_slow_site_and_if_it_converges_fast(
     experiment = joint(method="logistic", defaults=defaults, evaluate=evaluate, rounds=rounds)
     report = Federation(tmp_path, images, seconds={"west": seconds}).run(experiment).report
     entry = report.ledger["west"]
-    assert (report.reason, report.version, entry.accepted + entry.late) == (SETTLED, versions, answers)
+    assert (report.reason, report.version, entry.accepted + entry.late) == (Stop.SETTLED.words(), versions, answers)

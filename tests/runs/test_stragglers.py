@@ -11,7 +11,7 @@ from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import canonical
-from quorate.schemas.decisions import ON_REQUEST, SETTLED
+from quorate.schemas.causes import Stop
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import START_S, Experiment, Setting
 from quorate.workers.governance._run_files import has_seen_end
@@ -53,7 +53,7 @@ def healthy(images, tmp_path_factory):
 
 def test_a_run_ends_with_the_first_small_change_and_has_the_result_of_so_many_versions(images, tmp_path, healthy):
     *before, last = (e.facts["change"] for e in events(healthy.events, "closed"))
-    assert (healthy.report.status, healthy.report.reason) == ("finished", SETTLED)
+    assert (healthy.report.status, healthy.report.reason) == ("finished", Stop.SETTLED.words())
     assert last < NEW["tolerance"] <= min(before) and 3 < healthy.report.version < 10
     planned = Federation(tmp_path, images).run(joint({"versions": healthy.report.version})).report
     assert planned.benefit and planned.reliability
@@ -117,7 +117,7 @@ def test_sites_that_answer_within_the_grace_period_give_the_same_bytes(images, t
 def test_the_others_go_on_and_a_slow_site_still_counts_and_is_scored(images, tmp_path, seconds):
     sites = Federation(tmp_path, images, seconds={"south": seconds})
     outcome = sites.run(joint(evaluate={"every": 2}))
-    assert outcome.report.reason == SETTLED and scored(outcome) == set(SITES)
+    assert outcome.report.reason == Stop.SETTLED.words() and scored(outcome) == set(SITES)
     assert 3 <= counted(outcome, "south") < counted(outcome, "east")
     assert not events(outcome.events, "lost", "retried", "offline", "paused")
     evaluated = [task.base for site, task in sites.done if (site, task.kind) == ("south", "evaluate")]
@@ -145,7 +145,7 @@ def test_a_site_is_waited_for_while_it_encodes(images, tmp_path, kind):
 @pytest.mark.parametrize(
     ("kind", "failure"), [("describe", PENDING), ("train", PENDING), ("train", {"code": "client", "message": "no"})]
 )
-@pytest.mark.parametrize(("method", "reason"), [("logistic", SETTLED), ("fedclip", "")])
+@pytest.mark.parametrize(("method", "reason"), [("logistic", Stop.SETTLED.words()), ("fedclip", "")])
 def test_a_site_that_keeps_failing_or_never_approves_does_not_hold_the_run(
     images, tmp_path, *, kind, failure, method, reason
 ):
@@ -194,7 +194,9 @@ def test_other_variants_leave_a_slow_site_its_versions(images, tmp_path):
 @pytest.mark.slow
 def test_a_worker_that_takes_no_task_is_waited_for_only_once(images, tmp_path):
     report = Federation(tmp_path, images, [Trouble("south", "train", 1, inf)], seconds={"south": 0}).run(joint()).report
-    assert report.reason == SETTLED and report.virtual_seconds <= joint().rounds.task_ttl_s + 2 * DEADLINE_S
+    assert (
+        report.reason == Stop.SETTLED.words() and report.virtual_seconds <= joint().rounds.task_ttl_s + 2 * DEADLINE_S
+    )
 
 
 @pytest.mark.parametrize(("seconds", "counts"), [(590, True), (610, False)])
@@ -204,7 +206,7 @@ def test_a_slow_owner_has_ten_deadlines(images, tmp_path, seconds, counts):
     simulate = {"latency": {"name": "trace", "params": {"file": tmp_path / "trace.json"}}}
     rounds = NEW | {"in_flight": 4, "quorum": 3, "floor": 2}
     outcome = run(joint(rounds, sites=None, data=data, simulate=simulate), tmp_path)
-    assert outcome.report.reason == SETTLED
+    assert outcome.report.reason == Stop.SETTLED.words()
     assert counted(outcome, "south-0") >= 3 if counts else outcome.report.virtual_seconds < seconds
 
 
@@ -255,7 +257,7 @@ def test_a_site_that_returns_after_the_end_gets_the_settled_model(images, tmp_pa
     away = Trouble("south", "train", 1)
     sites = Federation(tmp_path, images, [away])
     report = sites.run(joint()).report
-    assert (report.reason, report.virtual_seconds) == (SETTLED, DEADLINE_S)
+    assert (report.reason, report.virtual_seconds) == (Stop.SETTLED.words(), DEADLINE_S)
     morning = sites.runtime()
     morning.bus.clock.wait(away.until)
     morning.stream.read("r", "0", away.until)
@@ -292,7 +294,7 @@ def test_three_masked_sites_pause_for_one_and_can_be_told_to_finish(images, tmp_
     made = joint(NEW | {"versions": 3}, secure_aggregation=True, evaluate={"every": 1})
     outcome = Federation(tmp_path, images, [Trouble("south", kind, version, inf)]).run(made, watch=finish)
     report = outcome.report
-    assert (report.status, report.reason, report.version) == ("finished", ON_REQUEST, version)
+    assert (report.status, report.reason, report.version) == ("finished", Stop.ON_REQUEST.words(), version)
     assert {e.facts["counted"] for e in events(outcome.events, "closed")} == {3}
     assert report.virtual_seconds == DEADLINE_S and set(report.benefit.clients) == {"east", "north"}
 

@@ -164,7 +164,7 @@ def test_a_site_that_is_online_has_the_limit_of_its_task():
 
 def test_a_run_on_hold_says_for_whom_it_waits(displays):
     state = beside_late_site()
-    state.stop = Stop.ON_HOLD
+    state.stop = Stop.ON_HOLD.reason()
     state.rules = replace(state.rules, policy=replace(state.rules.policy, goes_on_at_once=True))
     set_site(state, "late", name="encoding", until=600.0)
     set_site(state, "west", name="silent", until=15.0, is_offline=True)

@@ -10,7 +10,7 @@ from redis import Redis
 from quorate.infra.local.child_process import wait_for
 from quorate.infra.runtime import connect
 from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.decisions import ON_REQUEST, SETTLED
+from quorate.schemas.causes import Stop
 from tests.stack.servers import environment, settings
 from tests.support.fork_server import start
 from tests.support.hospitals import BACKBONE, painted
@@ -80,12 +80,14 @@ def test_a_site_has_more_than_a_deadline_while_it_computes_but_not_while_it_hang
     sites.run("computes")
     slow = sites.ended("computes")
     ledger = slow.last().ledger["south"]
-    assert slow.final().reason == SETTLED and ledger.accepted + ledger.late >= 3 and not ledger.lost
+    assert slow.final().cause == Stop.SETTLED and ledger.accepted + ledger.late >= 3 and not ledger.lost
     assert "the GPU hangs" not in sites.south.log.read_text(), "a healthy GPU needs no batch for that time"
 
     sites.run("hangs")
     hung = sites.ended("hangs")
-    assert hung.final().reason == SETTLED and not hung.last().ledger["south"].lost, "its task has not run out of time"
+    assert hung.final().cause == Stop.SETTLED and not hung.last().ledger["south"].lost, (
+        "its task has not run out of time"
+    )
     assert [e.facts["site"] for e in events(hung.journal(), "offline")] == ["south"]
 
 
@@ -94,7 +96,9 @@ def test_a_run_goes_on_without_a_site_whose_gpu_spins(sites):
     (sites.folder / "hang").touch()
     sites.run("spins", deadline_s=5)
     hung = sites.ended("spins")
-    assert hung.final().reason == SETTLED and not hung.last().ledger["south"].lost, "its task has not run out of time"
+    assert hung.final().cause == Stop.SETTLED and not hung.last().ledger["south"].lost, (
+        "its task has not run out of time"
+    )
     assert [e.facts["site"] for e in events(hung.journal(), "offline")] == ["south"]
     assert "the GPU hangs" in sites.south.log.read_text()
 
@@ -114,7 +118,7 @@ def test_a_run_that_needs_a_dead_site_names_the_command_that_ends_it(sites):
     assert "waiting for south" in loop.log.read_text()
     sites.command("finish", "needy")
     commits = sites.ended("needy")
-    assert (commits.final().status, commits.final().reason) == ("finished", ON_REQUEST)
+    assert (commits.final().status, commits.final().reason) == ("finished", Stop.ON_REQUEST.words())
     last = events(commits.journal(), "evaluated")[-1]
     assert (last.client, last.version) == ("north", commits.final().version) and "baselines" in last.facts
 

@@ -2,26 +2,13 @@
 
 import pytest
 
-from quorate.schemas.causes import Cause, Stop, classify
+from quorate.schemas.causes import Cause, classify
 
 KEY_EXPIRED = "the S3 key that signed the URL has expired or was revoked"
 OVERDUE = "did not finish within the deadline"
 
 # The sentences of release 0.38, with what they have in their gaps. Stored runs and workers use them: never change one.
 RELEASED = [
-    (Stop.SETTLED, "the model has settled", ()),
-    (Stop.ON_REQUEST, "it was ended with `quorate finish`", ()),
-    (Stop.ON_HOLD, "an offline site may still return", ()),
-    (
-        Stop.MEMBER_GONE,
-        "an owner has not answered in all of rounds.retries, and every masked sum needs the same owners",
-        (),
-    ),
-    (Stop.REMOVED, "it needs south, which the coordinator has removed", ("south",)),
-    (Stop.NO_SECOND_SUM, "a new start would sum the constants a second time, which would expose the late sites", ()),
-    (Stop.NO_IMPROVEMENT, "the validation accuracy has not improved since version 4", ("accuracy", "4")),
-    (Stop.BUDGETS_SPENT, "3 of 4 owners have spent their privacy budget", ("3", "4")),
-    (Stop.TOO_FEW_WITH_BUDGET, "2 owners have spent their privacy budget, and too few of the others answer", ("2",)),
     (Cause.ALL_ATTEMPTS, "worker gone (3 attempts)", ("worker gone", "3")),
     (Cause.WORKER_GONE, "worker gone", ()),
     (Cause.LOST_ON_THE_WAY, "lost on the way", ()),
@@ -42,7 +29,7 @@ RELEASED = [
     (Cause.KEY_EXPIRED, f"GET answered 400: {KEY_EXPIRED}", ("GET answered 400: ",)),
     (Cause.WITH_ADVICE, "no images (check data.root)", ("no images (check data.root",)),
 ]
-SETS = (Stop, Cause)
+SETS = (Cause,)
 CAUSES = [cause for causes in SETS for cause in causes]
 
 

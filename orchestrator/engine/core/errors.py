@@ -33,6 +33,8 @@ def too_few_updates(state: RunState, group: str) -> QuorumError:
     needed = max(spec.floor, state.rules.least) if state.rules.experiment.is_protected else spec.floor
     if needed > spec.floor:
         hint = "start the absent sites; a new run with use_all_labels: false needs fewer owners"
+    if error := _blocked_by_mode(state, group, needed, _clause(reason)):
+        return error
     return QuorumError(
         f"version {state.version + 1} of run {state.rules.run} got {progress.accepted} updates{few}, at least "
         f"{needed} are needed, and asking {spec.retries} times more did not help; "
@@ -41,13 +43,35 @@ def too_few_updates(state: RunState, group: str) -> QuorumError:
     )
 
 
+def _blocked_by_mode(state: RunState, group: str, floor: int, clause: str) -> QuorumError | None:
+    """The error for a round that a mode keeps from closing; None if it could not close without the mode either."""
+    accepted = state.accepted_clients()
+    consenting = set(owners.consenting_clients(state, group))
+    for mode in state.rules.modes:
+        demand = mode.demand(state)
+        excluded = (consenting & demand.excluded) - accepted
+        lacking = (consenting & demand.needed) - accepted
+        if lacking:
+            cause = f"needs an update of {listed(sorted(lacking), NAMED)}, and none has counted"
+        elif len(accepted) < floor <= len(accepted | excluded):
+            cause = f"keeps {listed(sorted(excluded), NAMED)} from training, and too few others have answered"
+        else:
+            continue
+        version = f"version {state.version + 1} of run {state.rules.run}"
+        return QuorumError(f"{version} cannot be made: the mode {mode.name} {cause}{clause}", hint=_last_model(state))
+    return None
+
+
+def _last_model(state: RunState) -> str:
+    return f"its last model is {state.rules.run}@{state.version}" if state.version else ""
+
+
 def lacking_member(state: RunState, cause: str) -> QuorumError:
     """Return the error for a run that cannot make another version with all the members that a mode demands."""
-    run = state.rules.run
     reason = owners.demand(state).reason
-    rule = state.rules.policy.explain(reason) if reason else "every version needs certain owners"
-    hint = f"its last model is {run}@{state.version}" if state.version else ""
-    return QuorumError(f"run {run}: {rule}, but {cause}", hint=hint)
+    names = " and ".join(mode.name for mode in state.rules.modes if mode.demand(state).members)
+    rule = state.rules.policy.explain(reason) if reason else f"the mode {names} needs certain owners in every version"
+    return QuorumError(f"run {state.rules.run}: {rule}, but {cause}", hint=_last_model(state))
 
 
 def objected_to(state: RunState, objection: Objection) -> QuorumError:

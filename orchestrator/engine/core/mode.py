@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Set
 from dataclasses import dataclass
 from enum import Enum
+from math import inf
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -64,6 +65,11 @@ class Mode:
     The methods are pure: they read the state, and never change it. One that gets a value returns it, changed or not.
     """
 
+    @property
+    def name(self) -> str:
+        """The name of its file, for messages."""
+        return type(self).__module__.rpartition(".")[2]
+
     # --- in the rounds
 
     def demand(self, state: RunState) -> Demand:
@@ -82,9 +88,17 @@ class Mode:
         """Return why a site may not join after version 0; empty if it may."""
         return ""
 
-    def decide(self, state: RunState) -> Actions:
-        """Return what the run must do before it goes on with its rounds."""
+    def decide(self, state: RunState, now: float) -> Actions:
+        """Return what the run must do before it goes on with its rounds. now: seconds of the run's clock.
+
+        The core asks until this returns nothing, also after the last version. To end the run, return
+        `course.end_now(state, Reason.of(code, words), now)` unless `state.is_ending()`. The code is yours to choose.
+        """
         return ()
+
+    def wake_at(self, state: RunState) -> float:
+        """Return when the core must ask `decide` even if nothing else happens. A time that has passed has no effect."""
+        return inf
 
     # --- at the start
 

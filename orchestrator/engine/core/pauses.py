@@ -99,7 +99,7 @@ def needed_until(state: RunState, now: float) -> float | None:
     """
     offline = state.offline_sites()
     absent = offline | state.paused_for(now)
-    if not absent or state.is_ended_by_operator or not needs_sites(state, absent):
+    if not absent or state.is_cut_short or not needs_sites(state, absent):
         return None
     current = state.rounds[owners.groups_online(state)[0]]
     deadline = current.opened_at + state.spec.deadline_s

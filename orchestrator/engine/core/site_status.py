@@ -149,7 +149,7 @@ def in_rounds(state: RunState, now: float) -> dict[str, Status]:
 
 def _kept_until(state: RunState, site: str, now: float, *, has_joined: bool) -> float:
     """Until when the run would wait for a site that is offline or has not joined."""
-    if site in state.removed or (state.stop and state.stop.is_final):
+    if site in state.removed or state.is_cut_short:
         return -inf
     until = -inf
     if not state.status(site).is_offline:

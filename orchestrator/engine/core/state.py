@@ -19,7 +19,7 @@ from quorate.orchestrator.engine.core.ledger import Ledger
 from quorate.orchestrator.engine.core.rules import Rules
 from quorate.orchestrator.engine.core.site import Signs, Site, Status, StatusName
 from quorate.schemas.activity import Activity
-from quorate.schemas.causes import Cause, Stop
+from quorate.schemas.causes import Cause, Reason, Stop
 from quorate.schemas.messages import ALL, VISITORS, BlobRef, Description, Manifest, TaskFailure
 from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import (
@@ -42,6 +42,11 @@ if TYPE_CHECKING:
 
 ATTEMPTS = 3
 """How often a task is sent before it is given up."""
+
+_PATIENT_STOPS = (
+    Stop.SETTLED, Stop.ON_HOLD, Stop.MEMBER_GONE, Stop.NO_IMPROVEMENT, Stop.BUDGETS_SPENT, Stop.TOO_FEW_WITH_BUDGET,
+)  # fmt: skip
+"""After these, a run still waits for absent sites."""
 
 
 class Phase(Enum):
@@ -106,8 +111,7 @@ class RunState:
     validation: Validation = field(default_factory=Validation)
     planned_evaluation: object = field(default=None, compare=False)  # see `EvaluationPlanned`
     restart: Restart | None = None
-    stop: Stop | None = None  # why the current version is the last one
-    stop_reason: str = ""  # the same in words
+    stop: Reason | None = None  # why the current version is the last one
     must_finish: bool = field(default=False, compare=False)  # an operator has run `quorate finish`
 
     # Tasks, by their ids.
@@ -205,9 +209,18 @@ class RunState:
         return self.version == self.first_version
 
     @property
-    def is_ended_by_operator(self) -> bool:
-        """Whether a command has made the current version the last one."""
-        return self.stop is not None and self.stop.is_by_operator
+    def is_on_hold(self) -> bool:
+        """Whether the run has stopped only until an expected site comes."""
+        return self.stop is not None and self.stop.code == Stop.ON_HOLD
+
+    @property
+    def is_cut_short(self) -> bool:
+        """Whether an operator or a mode has ended the run. It then pauses for nobody, and keeps nobody's place."""
+        return self.stop is not None and self.stop.code not in _PATIENT_STOPS
+
+    def is_ending(self) -> bool:
+        """Whether the run has its last version, and is not just on hold."""
+        return self.has_last_version() and not self.is_on_hold
 
     def has_last_version(self) -> bool:
         """Whether the current version ends the run."""

@@ -5,7 +5,7 @@ Pure functions of the record that each commit stores. Evaluations may end in any
 
 from collections.abc import Callable, Collection
 
-from quorate.schemas.causes import Stop
+from quorate.schemas.causes import Reason, Stop
 from quorate.schemas.experiment import Evaluate
 from quorate.schemas.run_records import Candidate, Validation
 from quorate.schemas.scores.class_scores import Predictions
@@ -64,8 +64,8 @@ def _is_better(candidate: Candidate, best: Candidate) -> bool:
     return not common or candidate.value(common) > best.value(common)
 
 
-def why_stop(validation: Validation, spec: Evaluate) -> str:
-    """Why the run should stop early; empty if it should not."""
+def why_stop(validation: Validation, spec: Evaluate) -> Reason | None:
+    """Why the run should stop early; None if it should not."""
     if spec.patience is None or validation.best is None or validation.since_best < spec.patience:
-        return ""
-    return Stop.NO_IMPROVEMENT.words(spec.score, validation.best.version)
+        return None
+    return Stop.NO_IMPROVEMENT.reason(spec.score, validation.best.version)

@@ -21,7 +21,7 @@ from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.experiment.preflight import needs_all_sites
 from quorate.orchestrator.privacy.key_holder_client import waits_announced_to
 from quorate.schemas.activity import Activity
-from quorate.schemas.causes import Cause, Stop
+from quorate.schemas.causes import Cause
 from quorate.schemas.events import held_versions
 from quorate.schemas.run_records import Event, OpenTask
 from quorate.schemas.waiting import COORDINATOR, KEY_HOLDER, Trouble, way_out, way_out_of_objection
@@ -137,7 +137,7 @@ def in_round(
         if reason and not state.has_last_version():
             paused.facts["reasons"] = [state.rules.policy.explain(reason)]
         return _with_work(paused, state)
-    if state.stop is Stop.ON_HOLD and state.expected_sites() and delivered == state.version:
+    if state.is_on_hold and state.expected_sites() and delivered == state.version:
         return _with_work(_on_hold(state, now), state)
     waiting = _with_work(_for_updates(state, now, needed_until) or _for_results(state, now, needed_until), state)
     return waiting if waiting.facts["who"] or waiting.facts["doing"] else None

@@ -21,7 +21,6 @@ from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import temporary
 from quorate.orchestrator.storage.commits import KEEP_EVERY
 from quorate.schemas.base import canonical
-from quorate.schemas.causes import Stop
 from quorate.schemas.decisions import Closed
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef
@@ -114,7 +113,7 @@ class Versions:
             return
         experiment = self.setting().experiment
         rounds = experiment.rounds.model_copy(update={"versions": state.version - state.first_version})
-        lacks = self._lacking_sites() if state.stop is Stop.ON_HOLD else ()
+        lacks = self._lacking_sites() if state.is_on_hold else ()
         self.last_setting = self._put_setting(experiment=experiment.model_copy(update={"rounds": rounds}), lacks=lacks)
 
     def setting(self) -> Setting:

@@ -67,7 +67,7 @@ class EarlyStart(Mode):
         """A restart brings its own versions, so the early model may use all, and the run holds when none is left."""
         return range(1) if _late_sites(state) and joining_sites(state) else versions_left
 
-    def decide(self, state: RunState) -> Actions:
+    def decide(self, state: RunState, now: float) -> Actions:
         """Start anew when a late site has joined, and no other one will."""
         if _awaits_second_sum(state):
             return _keep_early_model(state)
@@ -75,7 +75,7 @@ class EarlyStart(Mode):
         if not late or joining_sites(state) or state.joined_sites().isdisjoint(late):
             return ()
         anew = Closed(version=state.version, counted=(), without=(), starts_anew=True)
-        if state.stop is Stop.ON_HOLD:
+        if state.is_on_hold:
             return [course.go_on(state), anew]
         return () if state.stop else [anew]
 
@@ -93,10 +93,10 @@ def _awaits_second_sum(state: RunState) -> bool:
 
 def _keep_early_model(state: RunState) -> Actions:
     """End such a run. It fails if its current version is untrained."""
-    if state.stop is Stop.NO_SECOND_SUM:
+    if state.stop == Stop.NO_SECOND_SUM.reason():
         return ()
     if not state.is_first_round:
-        return [course.stop(state, Stop.NO_SECOND_SUM.words())]
+        return [course.stop(state, Stop.NO_SECOND_SUM.reason())]
     run = state.rules.run
     early = f"its early model is {run}@{state.version - 1}" if state.version > 1 else "it has no model yet"
     message = f"run {run} cannot go on: {Stop.NO_SECOND_SUM.words()}"

@@ -24,7 +24,7 @@ from quorate.reports.html.charts import NAMED, charts
 from quorate.reports.html.confusion import matrix
 from quorate.reports.html.data import PageData
 from quorate.reports.html.pictures import Picture
-from quorate.schemas.decisions import SETTLED
+from quorate.schemas.causes import Stop
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import StartedEvent
 from quorate.schemas.experiment import Experiment
@@ -104,7 +104,7 @@ def _standing(data: PageData, experiment: Mapping[str, Any]) -> str:
         *([counted(len(data.classes), "label" if data.ranking else "class")] if data.classes else []),
     ]
     parts += [f"method {method}, seed {experiment.get('seed', '–')}"] if method else []
-    end = f": {SETTLED}" if timeline.reason == SETTLED else f" of {timeline.versions}"
+    end = f": {timeline.reason}" if timeline.cause == Stop.SETTLED else f" of {timeline.versions}"
     return f"{', '.join(parts)}; {timeline.status}, version {timeline.version}{end}"
 
 
@@ -120,7 +120,7 @@ def _meaning(data: PageData, experiment: Mapping[str, Any]) -> str:
 def _trouble(timeline: RunTimeline, early: EarlyModel | None) -> list[Section]:
     """A section on an early end and on the warnings of the run, if there is something to say."""
     lines = []
-    if timeline.status != "finished" or timeline.reason not in ("", SETTLED):
+    if timeline.status != "finished" or (timeline.reason and timeline.cause != Stop.SETTLED):
         ending = {"finished": "ended", "failed": "failed", "cancelled": "was cancelled"}.get(timeline.status)
         said = f"the run {ending} at" if ending else "the run has not finished: it is at"
         reason = f": {timeline.reason}" if timeline.reason else ""

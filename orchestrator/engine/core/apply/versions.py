@@ -10,7 +10,7 @@ from quorate.orchestrator.engine.core.apply.records import time_of
 from quorate.orchestrator.engine.core.facts import JournalEntry, entry
 from quorate.orchestrator.engine.core.round_rule import quorum_at
 from quorate.orchestrator.engine.core.state import RunState
-from quorate.schemas.causes import Cause, Stop, classify
+from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Closed, Retried, Stopped
 from quorate.schemas.messages import Rejected
 from quorate.schemas.run_records import Accepted, Restart, Validation
@@ -270,15 +270,13 @@ def note_finish_flag(state: RunState, flag: facts.FinishFlag) -> None:
 
 
 def stop(state: RunState, stopped: Stopped) -> Iterator[JournalEntry]:
-    """Make the current version the last one. An empty reason takes that back."""
+    """Make the current version the last one. No reason takes that back."""
     at = time_of(stopped)
-    state.stop_reason = stopped.reason
+    state.stop = stopped.reason
     if stopped.reason:
-        state.stop = classify(Stop, stopped.reason)
         records.set_pause(state, None)
-        yield entry("stopped", at, state.version, reason=stopped.reason)
+        yield entry("stopped", at, state.version, **stopped.reason.facts)
     else:  # the hold is no part of the next round
-        state.stop = None
         state.rounds = {group: current.model_copy(update={"since": at}) for group, current in state.rounds.items()}
 
 

@@ -16,7 +16,6 @@ from quorate.orchestrator.engine.core.decide import (
     tasks,
 )
 from quorate.orchestrator.engine.core.state import Phase, RunState
-from quorate.schemas.causes import Stop
 
 
 def decide(state: RunState, now: float) -> Step:
@@ -30,7 +29,9 @@ def decide(state: RunState, now: float) -> Step:
             return _overdue(state) or react(state, now) or attendance.resume(state, now)
         case Phase.ROUNDS:
             step = react(state, now) or removal.without_key_holder(state, now) or _overdue(state) or _go_on(state, now)
-            return (removal.in_rounds(state, step, now) or step) if isinstance(step, Wait) else step
+            if not isinstance(step, Wait):
+                return step
+            return removal.in_rounds(state, step, now) or course.wake_for_modes(state, step, now)
 
 
 def react(state: RunState, now: float) -> Actions:
@@ -51,7 +52,7 @@ def _go_on(state: RunState, now: float) -> Step:
     """Check the course, ask for scores, and read all that has arrived. Then the rounds take one turn."""
     has_read_all = state.observation is not None and state.observation.is_drained
     if has_read_all and not state.has_last_version():
-        return objections.next_step(state, now) or course.ask_modes(state) or rounds.take_turn(state, now)
+        return objections.next_step(state, now) or course.ask_modes(state, now) or rounds.take_turn(state, now)
     if actions := course.change(state, now) or evaluation.plan(state, now) or evaluation.hand_out(state, now):
         return actions
     return _after_last_version(state, now) if state.has_last_version() else Read()
@@ -59,7 +60,7 @@ def _go_on(state: RunState, now: float) -> Step:
 
 def _after_last_version(state: RunState, now: float) -> Step:
     """Wait for an expected site, or for the scores."""
-    if state.stop is Stop.ON_HOLD:
+    if state.is_on_hold:
         return Wait(WaitCause.HOLD, state.open.next_due())
     if not state.tasks_that("evaluate"):
         return End()

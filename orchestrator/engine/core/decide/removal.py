@@ -64,7 +64,7 @@ def _needed_at_start(state: RunState, now: float) -> Set[str]:
 def _end(state: RunState, needed: Set[str], now: float) -> Actions:
     if not needed:
         return ()
-    words = Stop.REMOVED.words(", ".join(sorted(needed)))
+    reason = Stop.REMOVED.reason(", ".join(sorted(needed)))
     if state.version == 0:
-        return [Fail(errors.without_model(state, words))]
-    return course.end_now(state, words, now, cause=words)
+        return [Fail(errors.without_model(state, reason.words))]
+    return course.end_now(state, reason, now)

@@ -82,10 +82,10 @@ def _retry(state: RunState, group: str) -> Actions:
     if retries < state.spec.retries:
         return [Retried(version=state.version, group=group, number=retries + 1)]
     if state.rules.experiment.simulate and owners.lacking_members(state):  # a run with sites would have paused
-        return [course.stop(state, Stop.MEMBER_GONE.words())]
+        return [course.stop(state, Stop.MEMBER_GONE.reason())]
     spent = _without_budget(state)
     if spent and len(spent | state.accepted_clients()) >= state.spec.floor:
-        return [course.stop(state, Stop.TOO_FEW_WITH_BUDGET.words(len(spent)))]
+        return [course.stop(state, Stop.TOO_FEW_WITH_BUDGET.reason(len(spent)))]
     return [Fail(errors.too_few_updates(state, group))]
 
 
@@ -113,13 +113,13 @@ def _stop_early(state: RunState, now: float) -> Actions:
     """Stop if the validation score no longer improves, or if too few owners have privacy budget left."""
     evaluate = state.rules.experiment.evaluate
     if evaluate.patience:
-        words = validation.why_stop(state.judged(), evaluate)
-        return [course.stop(state, words)] if words and stragglers.all_have_counted(state, now) else ()
+        reason = validation.why_stop(state.judged(), evaluate)
+        return [course.stop(state, reason)] if reason and stragglers.all_have_counted(state, now) else ()
     spent = _without_budget(state)
     spent -= state.accepted_clients() if spent else set()
     clients = len(state.roster.sites)
     if spent and clients - len(spent) < state.rules.least:
-        return [course.stop(state, Stop.BUDGETS_SPENT.words(len(spent), clients))]
+        return [course.stop(state, Stop.BUDGETS_SPENT.reason(len(spent), clients))]
     return ()
 
 

@@ -79,7 +79,7 @@ def postponed(task: OpenTask, version: int, reason: str) -> Postponed:
 
 def pause(state: RunState, now: float, unready: dict[str, str]) -> Actions:
     """Pause for the absent sites, if the run needs them. unready: why sites that are there cannot work."""
-    if not state.rules.experiment.pause_s or state.is_ended_by_operator:
+    if not state.rules.experiment.pause_s or state.is_cut_short:
         return ()
     absent = tuple(sorted({*pauses.absent_sites(state, now), *unready}))
     if not (pauses.may_pause(state, absent, now) and pauses.needs_sites(state, absent)):
