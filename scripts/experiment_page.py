@@ -3,6 +3,8 @@
 import json
 from typing import Any
 
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS, RELEASES
+
 from benchmarks.markdown import table
 from quorate.discovery.show.new_experiment import averages_models
 from quorate.models._recommended import SIGLIP
@@ -20,7 +22,6 @@ from quorate.orchestrator.experiment.best_settings import (
     best_settings,
 )
 from quorate.schemas.base import Choice
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS, RELEASES
 from scripts.plugin_pages import GENERATED
 
 METHODS = ("logistic", "fedclip", "lora", "fedavg", "gda")

@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
+
 from benchmarks.markdown import table
 from quorate.infra import plugins
 from quorate.infra.formats.yaml_files import Document
@@ -13,7 +15,6 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.presets import is_narrow
 from quorate.schemas.base import Choice
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import Conflicts
 from scripts.plugin_pages import CHOICES, GENERATED
 

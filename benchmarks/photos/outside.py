@@ -14,12 +14,12 @@ from typing import Any
 import click
 import numpy as np
 import yaml
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 
 import quorate
 from benchmarks import markdown
 from benchmarks.photos.experiments import LAST_ONLY
 from quorate.infra import logs
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.names import reading
 
 FOLDS = 5

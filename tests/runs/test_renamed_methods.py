@@ -7,12 +7,12 @@ import sys
 from pathlib import Path
 
 import pytest
+from quorate.schemas.earlier_defaults import RELEASES
 
 import quorate
 from quorate.api.functions import read
 from quorate.infra.plugins import names, plugin_class
 from quorate.learning import methods
-from quorate.schemas.earlier_defaults import RELEASES
 from quorate.schemas.errors import ConfigError
 from tests.support.site_federation import command
 from tests.support.stripes import folder, model

@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 import yaml
 from click.testing import CliRunner
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from torchvision.datasets import ImageFolder
 
 import quorate
 from quorate.cli.app import quorate as command
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError
 from tests.support.api_experiments import TOY
 from tests.support.toys import COLOURS, paint

@@ -1,4 +1,4 @@
-"""Four sites of different sizes, with the defaults of 0.31, and a method whose versions a test can compute."""
+"""Four sites of different sizes, and a method whose versions a test can compute."""
 
 import pytest
 import torch
@@ -34,7 +34,7 @@ class Halfway(Method):
 
 
 def joint(**changes):
-    document = {"sites": FOUR, "model": BACKBONE, "method": HALFWAY, "defaults": "0.31", "use_all_labels": False}
+    document = {"sites": FOUR, "model": BACKBONE, "method": HALFWAY, "use_all_labels": False}
     return read(document | {"evaluate": {"alone": False, "every": 0}} | changes, "r", {})
 
 

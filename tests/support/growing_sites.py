@@ -33,7 +33,7 @@ def replace_images(sites, names, count, stem="other"):
 
 
 def logistic(**changes):
-    document = {"method": "logistic", "secure_aggregation": True, "defaults": "0.39", "rounds": {"versions": 1}}
+    document = {"method": "logistic", "secure_aggregation": True, "rounds": {"versions": 1}}
     return joint(**document | {"use_all_labels": True, "pause_s": 1000} | changes)
 
 

@@ -50,7 +50,7 @@ def train(
     """A run on what `draw` has written into the current folder."""
     backbone = {"name": "open_clip", "params": {"weights": str(Path(vit).absolute()), "precision": precision}}
     asked = {
-        "name": name, "defaults": "0.36", "method": method, "model": {"backbone": backbone},
+        "name": name, "method": method, "model": {"backbone": backbone},
         "data": {"name": "folder", "params": {"root": "images"}, "partition": "by_domain"},
         "evaluate": {"every": 0, "alone": False, "personal": False},
     }  # fmt: skip

@@ -32,8 +32,8 @@ def images(tmp_path_factory):
 
 
 def as_written(method: str, /, *, masks: bool, **changes):
-    """The experiment with the defaults that `init` writes."""
-    document = METHODS[method] | {"model": SLOW_BACKBONE, "defaults": "0.36", "secure_aggregation": masks or None}
+    """The experiment as `init` writes it."""
+    document = METHODS[method] | {"model": SLOW_BACKBONE, "secure_aggregation": masks or None}
     return joint(**document | changes | {"rounds": document.get("rounds", {}) | changes.get("rounds", {})})
 
 

@@ -13,6 +13,7 @@ import numpy as np
 import torch
 from PIL import Image
 
+from quorate.api.functions import read
 from quorate.infra.object_store.blobs import FileBlobs, readable, upload_target
 from quorate.learning import setting as worker_setting
 from quorate.learning.captions import Captions
@@ -140,7 +141,15 @@ def parquet(root: Path, out: Path) -> Path:
 
 
 def experiment(root: Path | None = None, **changes: object) -> Experiment:
-    """FedCLIP on the toy backbone; with a root, the pool has the painted images there, `striped` held out."""
+    """`written`, with the defaults that a user's file gets."""
+    return read(written(root, **changes), None, {})
+
+
+def written(root: Path | None = None, **changes: object) -> Experiment:
+    """FedCLIP on the toy backbone; with a root, the pool has the painted images there, `striped` held out.
+
+    It is not resolved, so it serves tests of what comes before a run, such as the checks of a plan.
+    """
     data = Data(params={"root": str(root)}, hold_out=("striped",), partition=Choice(name="by_domain")) if root else None
     whole: dict[str, object] = {
         "name": "toy",

@@ -6,10 +6,10 @@ import numpy as np
 import pytest
 import torch
 from PIL import Image
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from torch.nn import functional
 
 from benchmarks.photos.projection import CASES, TROUBLES, Seen, attack, observe
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 
 PRESENT, SLOW, DEAD = TROUBLES
 
