@@ -3,8 +3,6 @@
 import json
 from typing import Any
 
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS, RELEASES
-
 from benchmarks.markdown import table
 from quorate.discovery.show.new_experiment import averages_models
 from quorate.models._recommended import SIGLIP
@@ -28,12 +26,6 @@ METHODS = ("logistic", "fedclip", "lora", "fedavg", "gda")
 NEXT_HEADING = "## Keys of the file"
 
 SECTION = """\
-### Which value of `defaults` to write
-
-Write `"{newest}"`, the newest. The value names the release that introduced a set of defaults, so it stays the same in
-releases that change none. The older values keep existing files running as before. From the oldest to the newest, they
-are {older}.
-
 ### The best values
 
 These hold for sites, SigLIP and one class per image. An empty cell stands for the plain default.
@@ -60,8 +52,7 @@ These hold for sites, SigLIP and one class per image. An empty cell stands for t
 def pages() -> dict[str, str]:
     """Return the page by its path below docs/."""
     start, keys = key_list.as_markdown().rpartition("<!--")[0].split(NEXT_HEADING)
-    older = ", ".join(f'`"{release}"`' for release in RELEASES[:-1])
-    section = SECTION.format(table=_table(), images=4 * TUNING_IMAGES, newest=NEWEST_DEFAULTS, older=older)
+    section = SECTION.format(table=_table(), images=4 * TUNING_IMAGES)
     return {"reference/experiment.md": f"{start}{section}{NEXT_HEADING}{keys}{GENERATED}\n"}
 
 
@@ -75,9 +66,9 @@ def _table() -> str:
 def _settings(method: str) -> dict[str, Any]:
     backbone = Choice(name="open_clip", params={"repo": SIGLIP})
     setup = Setup(Choice(name=method), averages_models(method), backbone, "single_label", Size(), has_sites=True)
-    newer = {
+    of_run = {
         "logistic": FEWER_UPDATES | PROPORTIONAL_GRACE,
         "fedclip": NARROW_GATE | NARROW_ENDING,
         "fedavg": STANDARDISED | TEST_SHARE,
     }
-    return best_settings(setup) | newer.get(method, {})
+    return best_settings(setup) | of_run.get(method, {})

@@ -4,8 +4,6 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
-
 from benchmarks.markdown import table
 from quorate.infra import plugins
 from quorate.infra.formats.yaml_files import Document
@@ -37,9 +35,9 @@ FEATURES: dict[str, Keys] = {
 PAGE = """\
 # What works with which method
 
-Each cell shows what Quorate makes of an experiment with `defaults: "{defaults}"`, {sites} sites, SigLIP, the method's
-default parameters, and that one feature. `no` means that it refuses the experiment. For other combinations, run
-`quorate check`, which lists all conflicts at once.
+Each cell shows what Quorate makes of an experiment with {sites} sites, SigLIP, the method's default parameters, and
+that one feature. `no` means that it refuses the experiment. For other combinations, run `quorate check`, which lists
+all conflicts at once.
 
 {table}
 After a `yes`, the cell names what the feature changes:
@@ -68,7 +66,6 @@ def pages() -> dict[str, str]:
     rows = [[f"[`{name}`](../methods/{name}.md)", *cells(name).values()] for name in ordered]
     page = PAGE.format(
         table=table(["method", "slow sites", *FEATURES], rows),
-        defaults=NEWEST_DEFAULTS,
         sites=len(SITES["sites"]),
         generated=GENERATED,
     )
@@ -87,7 +84,7 @@ def cells(method: str) -> dict[str, str]:
 
 
 def _plan(method: str, keys: Keys) -> Plan:
-    values = {"name": "table", "defaults": NEWEST_DEFAULTS, "model": {"backbone": SIGLIP}, "method": method, **keys}
+    values = {"name": "table", "model": {"backbone": SIGLIP}, "method": method, **keys}
     traits = plugins.load(FAMILIES["method"], Choice(name=method)).traits
     values.setdefault("objective", traits.objectives[0])
     if traits.needs_public:

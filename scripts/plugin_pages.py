@@ -5,8 +5,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
-
 from benchmarks.claims import CLAIMS, Claim
 from benchmarks.markdown import table, with_generated
 from quorate.infra.plugins import About, about, plugin_class
@@ -285,7 +283,7 @@ def _method_parameters(name: str) -> Iterator[str]:
 
 def _family(family: str) -> str:
     introduction, key, value = EXAMPLES[family]
-    keys = {"name": "mine", "defaults": f'"{NEWEST_DEFAULTS}"', "data": FOLDER, "model": "{backbone: small}"}
+    keys = {"name": "mine", "data": FOLDER, "model": "{backbone: small}"}
     keys |= {"method": "fedavg", key: value}
     example = "\n".join(["```yaml", *(f"{name}: {text}" for name, text in keys.items()), "```"])
     parts = [f"# {family.title()} plugins", introduction, example]

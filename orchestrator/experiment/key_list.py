@@ -53,9 +53,12 @@ rounds: {versions: 10}
 
 ## Defaults
 
-`quorate init` writes only what you decide: data, backbone, method and protection. Each key
-that you leave out gets the best value for the method, or else the *plain* default from the tables of keys below. So
-editing `method`, passing `--set method=fedclip` and running `init --method fedclip` give the same run.
+`quorate init` writes only what you decide: data, backbone, method and protection. Each key that you leave out gets
+the best value for the method, or else the *plain* default from the tables of keys below. So editing `method`, passing
+`--set method=fedclip` and running `init --method fedclip` give the same run.
+
+A file without `model.backbone` gets that of `start_from`, or else the one that `init` would choose for its images.
+Images that cannot be read here, such as those of sites, count as photographs and get SigLIP.
 
 **To turn a setting off, write `false`, `0` or `null`,** as its type allows. Removing the key brings its best value
 back.
