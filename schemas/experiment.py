@@ -389,10 +389,6 @@ class Experiment(Frozen):  # noqa: PLW1641  its parameters are dicts, so it has 
         """The experiment with this value for `use_all_labels`."""
         return self.model_copy(update={"use_all_labels": uses_all})
 
-    def with_tuning_images(self, images: int | None) -> Self:
-        """The experiment with this value for `evaluate.tuning_images`."""
-        return with_values(self, {"evaluate.tuning_images": images})
-
     @field_validator("secure_aggregation", mode="before")
     @classmethod
     def _accept_switch(cls, value: object) -> object:

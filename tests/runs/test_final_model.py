@@ -16,7 +16,7 @@ from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import kept_versions, run_folder
 from quorate.schemas.errors import BusError
 from quorate.schemas.experiment import WEEK_S
-from quorate.workers.governance.approvals import Approvals, experiment_hash
+from quorate.workers.governance.approvals import Approvals
 from quorate.workers.governance.kept_results import KeptResults
 from tests.support.crashes import NEVER
 from tests.support.embedded import Fuse, Killed, ignore
@@ -126,7 +126,7 @@ def test_after_an_approval_a_resumed_run_sends_the_model_again(sites):
     without_south(sites)
     assert "--resume r" in str(connect(sites)) and not kept(sites)
     approvals = Approvals(sites.root / "south")
-    approvals.approve(experiment_hash(next(approvals._readable()).experiment))
+    approvals.approve(next(iter(approvals.requests())))
     sites.queues["south"].clear()
     outcome = without_south(sites)
     connect(sites)

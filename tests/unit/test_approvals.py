@@ -7,6 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from quorate.reports import site_runs
+from quorate.schemas.disclosure import VISITOR_COUNTS
+from quorate.schemas.experiment import with_values
 from quorate.workers.governance.approvals import Approvals, experiment_hash
 from tests.support.hospitals import federated
 from tests.support.site_federation import command
@@ -62,22 +64,20 @@ def test_no_run_is_shown_as_waiting_once_its_experiment_is_approved_in_the_other
     assert site_runs.own_state(Path("private"), "r", [refusal]) == "approved"
 
 
-def test_a_run_that_drops_tuning_images_needs_no_second_answer(approvals):
-    plain = federated(seed=7)
-    approvals.request("tuned", tuned := plain.with_tuning_images(512))
-    assert approvals.as_asked(plain) == tuned and approvals.as_asked(federated()) == federated()
-    assert approvals.as_asked(plain.with_all_labels(True)) == tuned.with_all_labels(True)
-    assert approvals.as_asked(federated(seed=8)) == federated(seed=8)
+def test_use_all_labels_auto_is_approved_as_true(approvals):
+    asked = federated(seed=7).model_copy(update={"use_all_labels": "auto"})
+    approvals.request("auto", asked)
+    approvals.approve(experiment_hash(asked))
+    assert approvals.covers(asked)
+    assert approvals.is_approved(experiment_hash(asked.with_all_labels(True)))
 
 
-def test_of_requests_that_differ_only_in_tuning_images_that_of_the_run_counts_and_else_a_refused_one(approvals):
-    plain = federated(seed=7)
-    a, b = plain.with_tuning_images(512), plain.with_tuning_images(256)
-    for run, experiment, decide in (("a", a, approvals.approve), ("b", b, approvals.refuse)):
-        approvals.request(run, experiment)
-        decide(experiment_hash(experiment))
-    (approvals.folder / "damaged.json").write_text("{")
-    assert [approvals.as_asked(plain, run) for run in "abc"] == [a, b, b]
+@pytest.mark.parametrize("inner_blocks", [False, True])
+def test_a_model_for_visitors_needs_an_approval_if_the_site_then_sends_more(inner_blocks):
+    plain = with_values(federated(), {"model.inner_blocks": inner_blocks, "model.zero_shot_for_visitors": 0.0})
+    mixed = with_values(plain, {"model.zero_shot_for_visitors": 0.5})
+    sends_the_same = VISITOR_COUNTS.is_sent(plain.model_dump()) == VISITOR_COUNTS.is_sent(mixed.model_dump())
+    assert (experiment_hash(plain) == experiment_hash(mixed)) == sends_the_same == inner_blocks
 
 
 def test_the_name_of_a_run_with_two_experiments_approves_neither(approvals):

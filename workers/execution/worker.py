@@ -273,7 +273,7 @@ class Worker:
         if site and gate and not setting.fingerprint:
 
             def goes_on() -> bool:
-                return is_running(self.state, site.name, task.run) and gate.still_agrees(task.run, setting.experiment)
+                return is_running(self.state, site.name, task.run) and gate.still_agrees(setting.experiment)
 
             self.head_start = HeadStart(task.run, partial(slow_needs, task, self._resources), goes_on)
 

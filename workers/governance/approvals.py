@@ -1,6 +1,5 @@
 """The experiments that wait for a site's owner, and what the owner has decided. Workers read them each time."""
 
-from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -12,24 +11,27 @@ from quorate.infra.disk.files import move_once, read_whole, store_errors, write_
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, SiteData
+from quorate.schemas.migrations.approvals import hashed_form
 from quorate.schemas.site_records import ApprovalRequest
-from quorate.schemas.zero_shot_share import unmixed
 
 SHOWN = 12
 """Digits of a hash that messages show."""
 
 LARGEST = 16 * 2**20
 
+_SCHEDULE = {"sites", "rounds", "start_s", "pause_s", "simulate"}
+"""These keys may change during a run, and need no approval."""
+
 
 def terms_of(experiment: Experiment) -> dict[str, object]:
-    """The part of an experiment that a site agrees to. The rest is the schedule, which may change during a run."""
-    experiment = unmixed(experiment)  # a run drops that key for an older site
-    return experiment.model_dump(mode="json", exclude={"sites", "rounds", "start_s", "pause_s", "simulate"})
+    """The part of an experiment that a site agrees to."""
+    return experiment.model_dump(mode="json", exclude=_SCHEDULE | {"legacy"})
 
 
 def experiment_hash(experiment: Experiment) -> str:
-    """What identifies an experiment at a site."""
-    return digest(canonical(terms_of(experiment)))
+    """What identifies an experiment at a site. `use_all_labels: auto` counts as `true`, which it may become."""
+    at_most = experiment.with_all_labels(bool(experiment.use_all_labels))
+    return digest(canonical(hashed_form(at_most, exclude=_SCHEDULE)))
 
 
 def _both_hashes(experiment: Experiment) -> list[str]:
@@ -42,7 +44,7 @@ def as_agreed(experiment: Experiment, site: SiteData) -> Experiment:
     if not experiment.use_all_labels:
         return experiment
     approvals = Approvals(site.private)
-    is_approved = not site.policy.approve or approvals.is_approved(experiment_hash(approvals.as_asked(experiment)))
+    is_approved = not site.policy.approve or approvals.is_approved(experiment_hash(experiment))
     return experiment.with_all_labels(site.policy.allows_folds and is_approved)
 
 
@@ -72,24 +74,6 @@ class Approvals:
         """Whether the owner has approved the experiment with `use_all_labels` or without. See `as_agreed`."""
         return any(map(self.is_approved, _both_hashes(experiment)))
 
-    def as_asked(self, experiment: Experiment, run: str = "") -> Experiment:
-        """The experiment with the `evaluate.tuning_images` of its request. A run drops that key for an older site.
-
-        If several requests differ only in it, that of the run counts, else the one without it, else a refused one.
-        """
-
-        def rank(request: ApprovalRequest) -> tuple[bool, ...]:
-            is_tuned = bool(request.experiment.evaluate.tuning_images)
-            return request.run != run, is_tuned, not self.refuses(request.experiment)
-
-        if experiment.evaluate.tuning_images:
-            return experiment
-        hashes = _both_hashes(experiment)
-        alike = [one for one in self._readable() if experiment_hash(one.experiment.with_tuning_images(None)) in hashes]
-        if not alike:
-            return experiment
-        return experiment.with_tuning_images(min(alike, key=rank).experiment.evaluate.tuning_images)
-
     def request(self, run: str, experiment: Experiment) -> None:
         """Put an experiment on the list, unless it is there. Raises StoreError."""
         asked = ApprovalRequest(run=run, time=datetime.now(UTC), experiment=experiment)
@@ -117,11 +101,6 @@ class Approvals:
         """Make an experiment wait again, with `use_all_labels` and without. Raises OSError."""
         self._clear(sha256, "approved")
         self._clear(sha256, "refused")
-
-    def _readable(self) -> Iterator[ApprovalRequest]:
-        for path in sorted(matching(self.folder, "*.json")):
-            with suppress(ConfigError):
-                yield _read(path)
 
     def _clear(self, sha256: str, decision: str) -> None:
         for form in self._forms(sha256):

@@ -92,25 +92,24 @@ class Gate:
 
     def admit(self, task: Task, experiment: Experiment) -> None:
         """Check a task before any work is done for it. Raises Refused (ApprovalPending), StoreError."""
-        asked = self._approvals.as_asked(experiment, task.run)
-        sha256 = experiment_hash(asked)
+        sha256 = experiment_hash(experiment)
         self._facts |= {"method": experiment.method.name[:256], "experiment": sha256}
         refusals.raise_first(refusals.of_task(self.site, task, experiment))
         self._check_budget(experiment)
-        if self._approvals.refuses(asked):
+        if self._approvals.refuses(experiment):
             raise Refused(f"its owner has refused experiment {sha256[:SHOWN]}")
-        if self.site.policy.approve and not self._approvals.covers(asked):
-            self._approvals.request(task.run, asked)
+        if self.site.policy.approve and not self._approvals.covers(experiment):
+            self._approvals.request(task.run, experiment)
             message = f"the owner has not approved experiment {sha256[:SHOWN]} yet"
             raise ApprovalPending(message, hint=f"at the site: quorate approve {sha256[:SHOWN]}")
         if experiment.unit_privacy:
             require_extra("privacy", "dp_accounting")  # before other sites are charged
         self._admitted, self._task = experiment, task
 
-    def still_agrees(self, run: str, experiment: Experiment) -> bool:
+    def still_agrees(self, experiment: Experiment) -> bool:
         """Whether the owner has neither refused an admitted experiment since, nor revoked its approval."""
-        asked = self._approvals.as_asked(experiment, run)
-        return not self._approvals.refuses(asked) and (not self.site.policy.approve or self._approvals.covers(asked))
+        is_approved = not self.site.policy.approve or self._approvals.covers(experiment)
+        return is_approved and not self._approvals.refuses(experiment)
 
     def admit_owners(self, owners: Iterable["Owner"], training: Iterable[str]) -> None:
         """Check the owners that the task is about. training: the names of those that will train. Raises Refused."""

@@ -57,7 +57,7 @@ class Splitter:
         """The one that an experiment asks for."""
         independent = bool(experiment.privacy and experiment.privacy.is_per_unit)
         return cls(
-            data, experiment.seed, site, independent, uses_all_labels=experiment.use_all_labels,
+            data, experiment.seed, site, independent, uses_all_labels=bool(experiment.use_all_labels),
             keeps_val=bool(experiment.evaluate.error_rate), test_share=experiment.evaluate.test_share,
         )  # fmt: skip
 
