@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.experiment import Data, Experiment
 from quorate.schemas.run_records import Event
 from tests.support.toys import experiment
 
@@ -14,10 +14,9 @@ SLOW = {"latency": {"name": "lognormal", "params": {"median_s": 1, "sigma": 1.2}
 
 
 def small(images: Path, **changes: object) -> Experiment:
-    made = experiment(images, **{"rounds": SYNC, **changes})
-    assert made.data is not None
     partition = Choice(name="by_domain", params={"clients_per_domain": 2})
-    return made.model_copy(update={"data": made.data.model_copy(update={"partition": partition})})
+    data = Data(params={"root": str(images)}, hold_out=("striped",), partition=partition)
+    return experiment(images, **{"rounds": SYNC, "data": data, **changes})
 
 
 def in_mode(images: Path, mode: dict[str, Any]) -> Experiment:
