@@ -36,7 +36,6 @@ SETTLING = {"versions": 9, "deadline_s": 600, "tolerance": 1.0}
 class Federation(hospitals.Federation):
     """`south` needs `fitting_s` for its own model.
 
-    loop: the release that the workers take the loop for. older: sites that never send early scores.
     answers: those that `south` has not sent yet, and when it will. seen: the events that a watcher has got.
     """
 

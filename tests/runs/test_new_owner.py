@@ -1,4 +1,4 @@
-"""`model.zero_shot_for_visitors`: the model for new owners in runs, in exports, and beside an older site."""
+"""`model.zero_shot_for_visitors`: the model for new owners in runs and in exports."""
 
 import runpy
 import sys

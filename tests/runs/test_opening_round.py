@@ -150,7 +150,7 @@ def test_start_from_keeps_the_moments_of_other_owners(head):
 
 
 def test_start_from_keeps_the_adapter_that_the_defaults_would_replace(head):
-    values = {"data": {"params": {"root": "images"}}, "method": "perada", "defaults": "0.36", **PUBLIC}
+    values = {"data": {"params": {"root": "images"}}, "method": "perada", **PUBLIC}
     values |= {"model": {"backbone": model()["backbone"]}}
     new, continued = (read(values | more, "r", {}).method.params for more in ({}, {"start_from": str(head.folder)}))
     assert new["adapter"] == "gate" and "adapter" not in continued
@@ -170,7 +170,7 @@ MINE = f"{__name__}:Mine"
 
 
 def at_sites(**changes):
-    settings = {"defaults": "0.36", "model": {"backbone": BACKBONE, "standardise": True}, "method": MINE}
+    settings = {"model": {"backbone": BACKBONE, "standardise": True}, "method": MINE}
     return joint(**settings | {"rounds": {"versions": 4, "min_updates": 2}} | changes)
 
 

@@ -39,7 +39,7 @@ def images(tmp_path_factory):
 
 
 def private(**changes):
-    document = {"sites": SITES, "model": BACKBONE, "method": "logistic", "defaults": "0.32", "privacy": PRIVACY}
+    document = {"sites": SITES, "model": BACKBONE, "method": "logistic", "privacy": PRIVACY}
     return read(document | {"rounds": {"versions": 6}, "evaluate": {"alone": False}} | changes, "r", {})
 
 
@@ -101,7 +101,8 @@ def test_a_lone_site_spends_its_budget_only_if_the_file_asks_for_it(tmp_path, im
 
 
 def test_nobody_is_charged_if_the_floor_is_out_of_reach(tmp_path, images):
-    made = private(defaults="0.4", method="fedclip", privacy={"epsilon": 3}, secure_aggregation=True)
+    rounds = {"versions": 6, "in_flight": 4, "floor": 4}
+    made = private(method="fedclip", privacy={"epsilon": 3}, secure_aggregation=True, rounds=rounds)
     assert "only 3 owners can train" in why_it_fails(Federation(tmp_path, images), made)
 
 
@@ -135,14 +136,20 @@ def test_a_run_that_ends_early_costs_less_and_still_gets_its_scores(tmp_path, im
     assert "quorate export" not in str(list(next_steps.after_run(report, tmp_path, {})))
 
 
-@pytest.mark.parametrize(("defaults", "said"), [("0.32", "may have wiped out"), ("0.31", "has checked none")])
-def test_a_simulation_warns_of_a_lost_class(tmp_path, defaults, said):
+@pytest.mark.parametrize(
+    ("evaluate", "said"),
+    [({}, "may have wiped out"), ({"per_class": False}, "has checked none")],
+    ids=["counted", "unchecked"],
+)
+def test_a_simulation_warns_of_a_lost_class(tmp_path, evaluate, said):
     """Two classes have the same pixels, so the model cannot find both."""
     own = paint(tmp_path / "own", domains=("flat",), per_class=20) / "flat"
     picture = next((own / "blue").iterdir()).read_bytes()
     for number, file in enumerate(sorted([*own.glob("blue/*"), *own.glob("green/*")])):
         file.write_bytes(picture + bytes(number))
-    made = private(sites=None, data={"params": {"root": str(own)}}, defaults=defaults, rounds={"versions": 3})
+    made = private(
+        sites=None, data={"params": {"root": str(own)}}, evaluate={"alone": False} | evaluate, rounds={"versions": 3}
+    )
     assert said in " ".join(short_report.worries(run(made, tmp_path).report))
 
 

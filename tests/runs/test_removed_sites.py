@@ -30,7 +30,7 @@ NOTICE_S = 3
 
 def experiment(**changes):
     """A pause that no removal ends would make the test fail after ten minutes of its clock, and not after a week."""
-    return joint(**{"defaults": "0.38", "rounds": ROUNDS, "pause_s": 600} | changes)
+    return joint(**{"rounds": ROUNDS, "pause_s": 600} | changes)
 
 
 def scored_at_end(outcome):

@@ -7,7 +7,6 @@ import sys
 from pathlib import Path
 
 import pytest
-from quorate.schemas.earlier_defaults import RELEASES
 
 import quorate
 from quorate.api.functions import read
@@ -44,9 +43,9 @@ def document(method, **keys):
 
 
 def resolutions(method):
-    for defaults, protection in itertools.product(RELEASES, PROTECTIONS):
+    for protection in PROTECTIONS:
         try:
-            yield read(document(method, sites=list("abcd"), defaults=defaults, **protection), "r", {}).model_dump_json()
+            yield read(document(method, sites=list("abcd"), **protection), "r", {}).model_dump_json()
         except ConfigError as error:
             yield str(error)
 
@@ -64,7 +63,7 @@ def test_a_copy_from_outside_resolves_like_the_original(name):
 
 def outputs(method):
     data = {"params": {"root": "images"}, "partition": "by_domain", "hold_out": ["striped"]}
-    experiment = document(method, data=data, defaults="0.36", rounds={"versions": 3})
+    experiment = document(method, data=data, rounds={"versions": 3})
     result = quorate.run(experiment, name=method, verbose=False)
     yield str(result.predict_proba(sorted(Path("images").glob("*/*/0.png"))).tolist())
     yield result.details.model_dump_json(indent=1, exclude={"adapter_sha256", "encodes", "seconds"})

@@ -109,9 +109,9 @@ def test_a_crash_neither_loses_a_share_nor_counts_it_twice(images, tmp_path, swe
     assert_sites_survive_crashes(lambda root: four(root, images, seconds=dict(SLOW)), experiment, tmp_path, sweep)
 
 
-@pytest.mark.parametrize(("defaults", "floor", "goes_on"), [("0.31", 3, True), ("0.29", 4, False)])
-def test_only_newer_defaults_have_a_running_sum(defaults, floor, goes_on):
-    experiment = masked(defaults=defaults)
+@pytest.mark.parametrize(("masks", "floor", "goes_on"), [(True, 3, True), ({"running_sum": False}, 4, False)])
+def test_masks_have_a_running_sum_unless_it_is_turned_off(masks, floor, goes_on):
+    experiment = masked(secure_aggregation=masks)
     assert (experiment.rounds.floor, experiment.rounds.keep_latest) == (floor, goes_on)
     assert experiment.has_running_sum == goes_on
 

@@ -30,7 +30,7 @@ ONE_IMAGE_PER_STEP = {"name": "fedavg", "params": {"batch": 1}}
 
 
 def experiment(rounds=None, **changes):
-    return joint(**{"defaults": "0.36", "method": ONE_IMAGE_PER_STEP, "rounds": ROUNDS | (rounds or {})} | changes)
+    return joint(**{"method": ONE_IMAGE_PER_STEP, "rounds": ROUNDS | (rounds or {})} | changes)
 
 
 def updates(outcome):
@@ -103,7 +103,7 @@ def test_a_site_that_is_fast_again_gets_whole_tasks(images, tmp_path):
     assert found[-1] == 1
 
 
-def with_one_slow_task(images, tmp_path, defaults, seconds=6.0):
+def with_one_slow_task(images, tmp_path, seconds=6.0):
     """West's third task takes so many times as long as all others."""
     federation = four(tmp_path, images, seconds=dict.fromkeys(FOUR, 1.0))
 
@@ -111,20 +111,19 @@ def with_one_slow_task(images, tmp_path, defaults, seconds=6.0):
         if event.client == "west" and event.event in ("asked", "accepted", "late"):
             federation.seconds["west"] = seconds if (event.event, event.version) == ("asked", 2) else 1.0
 
-    return federation.run(experiment({"versions": 8}, defaults=defaults), watch=slow_down)
+    return federation.run(experiment({"versions": 8}), watch=slow_down)
 
 
-@pytest.mark.parametrize(("defaults", "is_shortened"), [("0.38", False), ("0.36", True)])
-def test_one_slow_task_earns_no_short_one(images, tmp_path, defaults, is_shortened):
-    west = updates(with_one_slow_task(images, tmp_path, defaults))["west"]
-    assert west[2].lag and (west[3].share < 1) == is_shortened
+def test_one_slow_task_earns_no_short_one(images, tmp_path):
+    west = updates(with_one_slow_task(images, tmp_path))["west"]
+    assert west[2].lag and west[3].share == 1
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("seconds", "share"), [(1.9, 1), (6, SHORTEST_SHARE)])
 def test_an_owner_that_is_always_slower_misses_no_later_round(images, tmp_path, seconds, share):
     federation = four(tmp_path, images, seconds=SLOW | {"west": seconds})
-    _, *later = updates(federation.run(experiment({"versions": 8}, defaults="0.38")))["west"]
+    _, *later = updates(federation.run(experiment({"versions": 8})))["west"]
     assert {update.share for update in later} == {share} and not any(update.lag for update in later[1:])
 
 
@@ -152,11 +151,8 @@ def test_synchronous_and_private_runs_keep_whole_tasks(changes):
         plan(experiment(**changes | {"rounds": changes.get("rounds", {}) | {"short_tasks": True}}))
 
 
-def test_only_the_newest_defaults_turn_it_on_and_workers_do_not_get_the_key():
-    rounds = plan(experiment()).experiment.rounds
-    assert rounds.short_tasks
-    assert "short_tasks" not in rounds.for_workers().model_dump()
-    assert not plan(experiment(defaults="0.32")).experiment.rounds.short_tasks
+def test_a_run_with_sites_has_short_tasks_by_default():
+    assert plan(experiment()).experiment.rounds.short_tasks
 
 
 def test_a_worker_refuses_a_smaller_portion():

@@ -14,13 +14,12 @@ SLUGGISH = (0.25, 0.2, 0.12, 0.06, 0.04)
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("changes", "seconds", "defaults", "versions", "answers"),
+    ("changes", "seconds", "versions", "answers"),
     [
-        pytest.param(FAST, 20, "0.36", 4, 2, id="a fast solver needs two answers"),
-        pytest.param(SLUGGISH, 4, "0.36", 5, 3, id="a sluggish one goes on"),
-        pytest.param(FAST, 0, "0.36", 5, 5, id="nobody is slow"),
-        pytest.param((0.02,) * 3, 0, "0.36", 3, 3, id="a good start"),
-        pytest.param((*FAST, 0.03, 0.02), 20, "0.32", 7, 3, id="older defaults"),
+        pytest.param(FAST, 20, 4, 2, id="a fast solver needs two answers"),
+        pytest.param(SLUGGISH, 4, 5, 3, id="a sluggish one goes on"),
+        pytest.param(FAST, 0, 5, 5, id="nobody is slow"),
+        pytest.param((0.02,) * 3, 0, 3, 3, id="a good start"),
     ],
 )
 def test_a_run_ends_sooner_only_beside_a_slow_site_and_if_it_converges_fast(
@@ -30,7 +29,6 @@ def test_a_run_ends_sooner_only_beside_a_slow_site_and_if_it_converges_fast(
     *,
     changes,
     seconds,
-    defaults,
     versions,
     answers,
 ):
@@ -39,7 +37,7 @@ def test_a_run_ends_sooner_only_beside_a_slow_site_and_if_it_converges_fast(
     monkeypatch.setattr(Logistic, "begins_with_moments", True)  # so that the first change has every site
     evaluate = {"every": 0, "final": False, "alone": False}
     rounds = {"grace_s": 2}  # the other sites take no time, so a proportional grace period would be none
-    experiment = joint(method="logistic", defaults=defaults, evaluate=evaluate, rounds=rounds)
+    experiment = joint(method="logistic", evaluate=evaluate, rounds=rounds)
     report = Federation(tmp_path, images, seconds={"west": seconds}).run(experiment).report
     entry = report.ledger["west"]
     assert (report.reason, report.version, entry.accepted + entry.late) == (Stop.SETTLED.words(), versions, answers)

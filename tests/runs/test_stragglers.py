@@ -13,7 +13,7 @@ from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import canonical
 from quorate.schemas.causes import Stop
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import START_S, Experiment, Setting
+from quorate.schemas.experiment import START_S, Experiment
 from quorate.workers.governance._run_files import has_seen_end
 from tests.support.embedded import Killed, run
 from tests.support.hospitals import BACKBONE, PENDING, SITES, Federation, Trouble, assert_sites_survive_crashes, painted
@@ -70,11 +70,6 @@ def test_a_settled_run_goes_on_with_a_lower_tolerance_or_another_site(images, tm
     assert longer.version > healthy.report.version
     assert longer.adapter_sha256 == Federation(tmp_path / "at once", images).run(joint(finer)).report.adapter_sha256
     assert counted(sites.run(joint(finer, sites=(*SITES, "west"))), "west") >= 3
-
-
-def test_older_sites_get_no_key_or_value_that_they_do_not_know():
-    new, old = joint(NEW | {"server_lr": 3}), joint({"versions": 20, "in_flight": 3, "quorum": 2, "floor": 2})
-    assert canonical(Setting(experiment=new)) == canonical(Setting(experiment=old))
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 import yaml
 from click.testing import CliRunner
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from torchvision.datasets import ImageFolder
 
 import quorate
@@ -37,7 +36,7 @@ def test_datasets_give_the_usual_result_with_the_current_defaults(owners: dict[s
     assert (result.name, result.classes) == ("python", tuple(COLOURS))
     assert [row["client"] for row in result.clients] == ["north", "south"]
     assert result.predict([owners["north"][i][0] for i in (0, 10, 20)]) == list(COLOURS)
-    assert recorded(result)["defaults"] == NEWEST_DEFAULTS
+    assert recorded(result)["rounds"]["keep_latest"] and "defaults" not in recorded(result)
     assert recorded(result)["method"]["params"]["epochs"] == 2
 
 

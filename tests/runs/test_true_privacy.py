@@ -79,7 +79,7 @@ def with_copies(root, owner="north"):
 
 
 def private(**changes):
-    document = {"sites": SITES, "model": BACKBONE, "method": "logistic", "defaults": "0.36", "privacy": PRIVACY}
+    document = {"sites": SITES, "model": BACKBONE, "method": "logistic", "privacy": PRIVACY}
     return read(document | QUICK | changes, "r", {})
 
 

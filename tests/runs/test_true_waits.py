@@ -55,7 +55,7 @@ ROUNDS = {"versions": 4, "floor": 3, "deadline_s": 20, "tolerance": 0}
 
 
 def experiment(**changes):
-    return joint(**{"model": SLOW_BACKBONE, "defaults": "0.36", "rounds": ROUNDS, "pause_s": 90} | changes)
+    return joint(**{"model": SLOW_BACKBONE, "rounds": ROUNDS, "pause_s": 90} | changes)
 
 
 def printed(*words):

@@ -77,7 +77,7 @@ def exported(weights):
         paint(Path("images"), domains=("flat", "noisy"), per_class=8)
         backbone = {"name": "open_clip", "params": {"weights": "clip", "precision": "fp32"}}
         document = {
-            "defaults": "0.32", "method": {"name": "lora", "params": {"lr": 0.05}}, "rounds": {"versions": 2},
+            "method": {"name": "lora", "params": {"lr": 0.05}}, "rounds": {"versions": 2},
             "data": {"params": {"root": "images"}, "partition": "by_domain"}, "evaluate": {"alone": False},
             "model": {"backbone": backbone, "inner_blocks": False, "prompts": ["{}"], "fit": "pad"},
         }  # fmt: skip

@@ -97,7 +97,7 @@ def test_init_the_result_and_the_card_hold_on_fresh_images(seed, fresh, tmp_path
     owners = draw_owners(generator)
     for name, counts in owners.items():
         draw_images(Path("images", name), counts, generator)
-    experiment = quorate.init("images", method=method, defaults="0.32", epsilon=8 if edit == "privacy" else None)
+    experiment = quorate.init("images", method=method, epsilon=8 if edit == "privacy" else None)
     of_init = capsys.readouterr().err
     experiment["model"] = {"backbone": "tests.support.toys:ToyBackbone", "zero_shot_for_visitors": 0.75}
     experiment["method"]["params"] = METHODS[method]

@@ -9,7 +9,8 @@ from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
 from quorate.schemas.from_events.protection import protection_label
 from tests.support.hospitals import BACKBONE
 
-UPGRADE = 'In a new run with defaults: "0.39" and four or more sites, the others go on.'
+NO_RUNNING_SUM = {"secure_aggregation": {"running_sum": False}}
+CURE = "In a new run with secure_aggregation.running_sum: true and four or more sites, the others go on."
 
 
 @pytest.mark.parametrize(
@@ -19,13 +20,13 @@ UPGRADE = 'In a new run with defaults: "0.39" and four or more sites, the others
         ("abcd", {}, "its model stays in the mean. If a site misses a masked sum, its updates can be estimated."),
         ("abcd", {"rounds": {"floor": 4}}, "because rounds.floor is 4."),
         ("abc", {"method": "logistic"}, "wait too, because every masked sum of this run needs the same owners."),
-        ("abc", {"defaults": "0.29"}, f"update. {UPGRADE}"),
-        ("abcd", {"defaults": "0.29"}, f"masks hide each owner's model. {UPGRADE}"),
+        ("abc", NO_RUNNING_SUM, f"update. {CURE}"),
+        ("abcd", NO_RUNNING_SUM, f"masks hide each owner's model. {CURE}"),
         ("abc", {"method": "zoopfl"}, "wait too, because method zoopfl does not simply average the owners' models."),
     ],
 )
 def test_the_reason_and_the_cure_fit_the_run(sites, changes, ending):
-    masked = {"defaults": "0.31", "model": BACKBONE, "method": "fedclip", "secure_aggregation": True}
+    masked = {"model": BACKBONE, "method": "fedclip", "secure_aggregation": True}
     made = plan(read(masked | {"sites": list(sites)} | changes, "r", {}))
     said = about_slow_sites(made.experiment, made.method, made.aggregator, made.transforms)
     assert said.endswith(ending) and ("sum of two" in said) == (len(sites) == 3)
@@ -36,14 +37,14 @@ def test_the_reason_and_the_cure_fit_the_run(sites, changes, ending):
     ("changes", "facts"),
     [
         ({}, ("Each round waits", "same owners", "pauses", "fedclip")),
-        ({"defaults": "0.36", "rounds": {"restart": True}}, ("Each round waits", "same owners")),
-        ({"method": "fedclip", "defaults": "0.36"}, ("start waits", "hardly hide", "others go on")),
+        ({"rounds": {"restart": True}}, ("Each round waits", "same owners")),
+        ({"method": "fedclip"}, ("start waits", "hardly hide", "others go on")),
         ({"method": "fedavg", "model": {"backbone": BACKBONE, "standardise": True}}, ("same owners", "standardise")),
         ({"method": "fedclip", "rounds": {"max_staleness": 0}}, ("Each round waits", "higher rounds.max_staleness")),
     ],
 )
 def test_a_masked_run_says_what_a_late_site_does_to_it(changes, facts):
-    masked = {"defaults": "0.32", "model": BACKBONE, "method": "logistic", "secure_aggregation": True}
+    masked = {"model": BACKBONE, "method": "logistic", "secure_aggregation": True}
     made = plan(read(masked | {"sites": list("abcd")} | changes, "r", {}))
     said = about_slow_sites(made.experiment, made.method, made.aggregator, made.transforms)
     assert all(fact in said for fact in facts), said

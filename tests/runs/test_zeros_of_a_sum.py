@@ -55,7 +55,7 @@ def first_sum(root, monkeypatch):
     monkeypatch.setattr(WideScale, "total", unmask)
     monkeypatch.setattr(Logistic, "train", send)
     document = {
-        "name": "masked", "defaults": "0.38", "model": "small", "method": "logistic", "secure_aggregation": True,
+        "name": "masked", "model": "small", "method": "logistic", "secure_aggregation": True,
         "data": {"params": {"root": str(root)}, "partition": "by_domain"}, "rounds": {"versions": 1},
         "evaluate": {"alone": False, "personal": False, "every": 0, "final": False},
     }  # fmt: skip
@@ -185,7 +185,7 @@ def test_the_protection_of_a_stored_run_says_whether_its_release_rounded(release
 def test_the_model_card_says_whether_the_release_of_its_run_rounded(shapes, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     data = {"params": {"root": str(shapes)}, "partition": "by_domain"}
-    document = {"name": "card", "defaults": "0.38", "model": "tiny", "method": "logistic", "data": data}
+    document = {"name": "card", "model": "tiny", "method": "logistic", "data": data}
     result = quorate.run(document | {"secure_aggregation": True, "rounds": {"versions": 2}}, verbose=False)
     facts = run_folder.read_run_adapter(result.folder).facts
     for release, is_coarse in (("0.38.0", True), ("0.39.0", False)):
