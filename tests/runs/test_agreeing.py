@@ -29,7 +29,7 @@ def command(*arguments, answer=None):
 
 @pytest.fixture
 def service(sites):
-    (sites.root / "r.yaml").write_text(json.dumps(WITHOUT_SOUTH | {"defaults": "0.39"}))
+    (sites.root / "r.yaml").write_text(json.dumps(WITHOUT_SOUTH))
     with Spool().as_service(Service(bus="redis", max_runs=1)):
         yield Spool()
 
@@ -73,15 +73,14 @@ def test_a_run_without_the_service_gets_the_agreement_through_its_store(sites, m
     assert not agreements.read(FileState(sites.root / "state"), "r"), "it ends with the run"
 
 
-@pytest.mark.parametrize("defaults", ["0.36", "0.39"])
 @pytest.mark.parametrize("was_masked", [True, False])
-def test_an_owner_is_told_what_a_refusal_reveals_before_it_decides(sites, defaults, was_masked):
+def test_an_owner_is_told_what_a_refusal_reveals_before_it_decides(sites, was_masked):
     sites.run(logistic(secure_aggregation=was_masked or None, sites=FOUR), name="first")
     (sites.root / "site.yaml").write_text(
         "data: {params: {root: images/south}}\nprivate: south\npolicy: {approve: true}"
     )
     approvals = Approvals(sites.root / "south")
-    approvals.request("second", asked := logistic(defaults=defaults, seed=1))
+    approvals.request("second", asked := logistic(seed=1))
     listed = command("approve").output
     before_question = command("approve", "second", answer="n\n").output.split("Approve experiment")[0]
     assert not approvals.is_refused(experiment_hash(asked))
@@ -89,10 +88,3 @@ def test_an_owner_is_told_what_a_refusal_reveals_before_it_decides(sites, defaul
     for said in (listed, before_question, refusing):
         assert ("run first" in " ".join(said.split())) == was_masked
     assert approvals.is_refused(experiment_hash(asked))
-
-
-def test_an_approval_does_not_show_the_defaults_that_only_workers_get(sites):
-    (sites.root / "site.yaml").write_text("data: {params: {root: images/south}}\nprivate: south")
-    Approvals(sites.root / "south").request("r", logistic().with_plain_defaults())
-    shown = command("approve", "r", "--yes").output
-    assert "logistic" in shown and "defaults" not in shown

@@ -61,7 +61,7 @@ def sums(monkeypatch):
 
 
 def joint(**changes):
-    document = {"sites": FOUR, "model": "tiny", "method": "cca", "objective": "captions", "defaults": "0.38"}
+    document = {"sites": FOUR, "model": "tiny", "method": "cca", "objective": "captions"}
     return read(document | changes, "r", {})
 
 
@@ -135,7 +135,7 @@ def test_the_result_says_if_zero_shot_has_stayed(table, tmp_path, monkeypatch, c
 def test_no_file_of_a_model_that_stays_zero_shot_has_learned_anything(table, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(cca, "choose", lambda _: None)
-    result = quorate.run(quorate.init(table.with_stem("west"), backbone="tiny", defaults="0.38"), verbose=False)
+    result = quorate.run(quorate.init(table.with_stem("west"), backbone="tiny"), verbose=False)
     result.export("exported")
     files = [*Path("runs").glob("*/*.safetensors"), Path("exported/adapter.safetensors")]
     assert len(files) > 1 and not any(tensor.any() for file in files for tensor in load_file(file).values())
@@ -176,11 +176,8 @@ def test_init_chooses_it_for_sites_with_captions(masks):
     assert (experiment.method.name, experiment.model.inner_blocks) == ("cca", True)
 
 
-@pytest.mark.parametrize(
-    ("options", "method"),
-    [({"defaults": "0.38"}, "cca"), ({"defaults": "0.36"}, "fedavg"), ({}, "fedavg"), ({"method": "cca"}, "cca")],
-)
-def test_init_in_python_keeps_fedavg_with_older_defaults(table, options, method):
+@pytest.mark.parametrize(("options", "method"), [({}, "cca"), ({"method": "fedavg"}, "fedavg")])
+def test_init_in_python_chooses_it_unless_a_method_is_named(table, options, method):
     assert quorate.init(table.with_stem("west"), backbone="tiny", **options)["method"]["name"] == method
 
 
@@ -191,7 +188,6 @@ def test_init_in_python_keeps_fedavg_with_older_defaults(table, options, method)
         ({}, {"lr": 0.1}, 0.1),
         ({}, {"optimiser": "sgd"}, None),
         ({}, {"adapter": "gate"}, None),
-        ({"defaults": "0.36"}, {}, None),
         ({"objective": "single_label"}, {}, None),
     ],
 )

@@ -123,7 +123,6 @@ def test_an_error_rate_is_certified_on_images_outside_the_folds():
         {"method": "fedavg"},
         {"evaluate": {"patience": 2}},
         {"evaluate": {"thresholds": True}},
-        {"defaults": "0.3"},
         {"privacy": {"epsilon": 3, "unit": "image"}, "evaluate": {"error_rate": 0.1}},
     ],
 )

@@ -62,9 +62,9 @@ def test_a_site_that_dies_at_the_scoring_holds_up_only_its_own_score(seconds, si
 
 
 @pytest.mark.parametrize("task_s", [0, 30, 200])
-def test_with_new_defaults_the_result_of_a_short_run_waits_only_briefly(task_s, sites):
+def test_the_result_of_a_short_run_waits_only_briefly(task_s, sites):
     sites.seconds = dict.fromkeys(("east", "north", "west"), task_s)
-    changes = {"defaults": "0.36", "rounds": {"versions": 2, "min_updates": 2}}
+    changes = {"rounds": {"versions": 2, "min_updates": 2}}
     sites.troubles, seen = [Trouble("south", "evaluate", 2, inf)], []
     outcome = sites.run(joint(**changes), watch=seen.append)
     began, died, ended = (events(seen, name)[i].at for name, i in (("loaded", 0), ("closed", -1), ("finished", 0)))
@@ -74,17 +74,12 @@ def test_with_new_defaults_the_result_of_a_short_run_waits_only_briefly(task_s, 
 
 
 @pytest.mark.parametrize("seconds", [RETURN_S - 2, RETURN_S + 2])
-def test_with_new_defaults_a_site_that_returns_trains_or_finds_the_model_in_its_queue(seconds, sites):
-    outcome, _ = away(sites, seconds, FIXED | {"defaults": "0.36"})
+def test_a_site_that_returns_trains_or_finds_the_model_in_its_queue(seconds, sites):
+    outcome, _ = away(sites, seconds, FIXED)
     report, is_in_time = outcome.report, seconds < RETURN_S
     assert (report.ledger["south"].accepted + report.ledger["south"].late >= 3) == is_in_time
     left = [(task.kind, task.base) for task, _ in sites.queues["south"]]
     assert (("evaluate", report.version) in left) != is_in_time
-
-
-def test_older_defaults_still_wait_a_deadline(sites):
-    _, seen = away(sites, inf, FIXED | {"defaults": "0.29"})
-    assert events(seen, "offline")[0].at >= DEADLINE_S and not events(seen, "stopped")
 
 
 def test_a_run_of_one_version_waits_for_the_site(sites):

@@ -168,7 +168,6 @@ def test_all_processes_of_a_deferred_site_go_on_encoding(images, tmp_path):
         ("logistic", {"rounds": {"restart": True}}),
         ("lora", {}),
         ("fedclip", {"method": "fedavg"}),
-        ("logistic", {"defaults": "0.32"}),
         ("logistic", {"privacy": {"epsilon": 8, "unit": "image"}}),
     ],
 )

@@ -18,7 +18,7 @@ def test_names_that_differ_only_beyond_the_context_are_learned(tmp_path, monkeyp
     for folder in list((paint(Path("images"), domains=("flat",), per_class=16) / "flat").iterdir()):
         folder.rename(folder.with_name("x " * 25 + folder.name))
     document = {
-        "defaults": "0.32", "model": {"backbone": "tiny"}, "method": method, "rounds": {"versions": 2},
+        "model": {"backbone": "tiny"}, "method": method, "rounds": {"versions": 2},
         "data": {"params": {"root": "images/flat"}, "partition": {"name": "iid", "params": {"clients": 2}}},
         "evaluate": {"alone": False},
     }  # fmt: skip

@@ -141,7 +141,7 @@ def test_the_path_of_an_image_is_searched_by_that_image(result, tested):
 def test_captions_that_look_alike_to_the_backbone_are_warned_of(result, rows, capsys):
     foreign = [row | {"caption": f"一只{'猫狗鸟鱼马牛'[n % 6]}"} for n, row in enumerate(rows[:48])]
     table = write("foreign.csv", foreign, ["path", "caption", "client"])
-    experiment = quorate.init(table, backbone="tiny", defaults="0.38", verbose=False)
+    experiment = quorate.init(table, backbone="tiny", verbose=False)
     (warning,) = [text for text in quorate.check(experiment).warnings if "一只" in text]
     assert any(warning in note for note in quorate.evaluate(result, table).notes)
     quorate.run(experiment)

@@ -32,15 +32,17 @@ slow = pytest.mark.slow
 
 @pytest.fixture
 def sites(tmp_path, monkeypatch):
+    """The operator agrees to every exposure, so no run pauses for one."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{tmp_path / 'blobs'}")
     found = four(tmp_path, paint(tmp_path / "images", domains=FOUR, per_class=5))
     found.plugins += (SLOW_BACKBONE,)
+    found.agreed = FOUR
     return found
 
 
 def masked(**changes):
-    return joint(**{"secure_aggregation": True, "defaults": "0.36", "rounds": {"versions": 3}} | changes)
+    return joint(**{"secure_aggregation": True, "rounds": {"versions": 3}} | changes)
 
 
 def logistic(**changes):

@@ -1,4 +1,4 @@
-"""With the defaults of 0.31, FedCLIP's narrow gate ends when it has learned, and its width follows the classes."""
+"""FedCLIP's narrow gate ends when it has learned, and its width follows the classes."""
 
 import pytest
 import torch
@@ -34,7 +34,7 @@ def test_the_stale_model_of_a_slow_site_holds_back_neither_the_error_nor_the_end
         if event.event == "committed":
             sites.seconds["west"] = 3.0 if event.version in (2, 6) else 1.0
 
-    made = joint(method=NARROW, defaults="0.38", secure_aggregation=masks, rounds={"min_updates": 2})
+    made = joint(method=NARROW, secure_aggregation=masks, rounds={"min_updates": 2})
     outcome = sites.run(made, watch=slow_down)
     closed = [e.facts for e in events(outcome.events, "closed")]
     assert closed[2]["stand_ins"] == closed[-1]["stand_ins"] == ["west"]
@@ -60,17 +60,12 @@ def test_the_width_follows_the_classes(classes, units):
 
 def test_a_continued_gate_keeps_its_width_with_more_classes(images, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    experiment = {"data": {"params": {"root": str(images / "east")}}, "method": NARROW, "defaults": "0.31"}
+    experiment = {"data": {"params": {"root": str(images / "east")}}, "method": NARROW}
     experiment |= {"model": {"backbone": BACKBONE}, "rounds": {"versions": 1}, "evaluate": {"final": False}}
     quorate.run(experiment, name="first", verbose=False)
     classes = [*toys.COLOURS, *(f"class {n}" for n in range(20))]
     second = quorate.run(experiment, start_from="first", model={"classes": classes}, verbose=False)
     assert len(load_file(second.folder / "adapter.safetensors")[HIDDEN_UNITS]) == 8
-
-
-def test_older_defaults_make_all_versions():
-    experiment = joint(method=NARROW, defaults="0.29")
-    assert experiment.method.params == NARROW["params"] and experiment.rounds.tolerance is None
 
 
 def test_a_written_false_turns_the_ending_off():

@@ -20,7 +20,7 @@ from quorate.workers.privacy.protected_update import Protect
 from tests.support.objectives import command
 
 SMALL = {"north": 7, "south": 11, "west": 13}
-MASKED = {"name": "r", "defaults": "0.38", "model": "tiny", "secure_aggregation": True}
+MASKED = {"name": "r", "model": "tiny", "secure_aggregation": True}
 GATE = {"preset": "default"}
 WEIGHTED = {"secure_aggregation": {"running_sum": True}}
 STANDARDISED = {"model": {"backbone": "tiny", "standardise": True}}

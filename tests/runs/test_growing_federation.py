@@ -13,9 +13,8 @@ from quorate.orchestrator.storage import run_folder
 from quorate.reports.short_report import worries
 from quorate.schemas.exposure import warnings
 from quorate.workers.governance.ledger import Ledger
-from tests.support import growing_sites
 from tests.support.four_sites import FOUR, NARROW
-from tests.support.growing_sites import add_images, grow, news, replace_images, sites
+from tests.support.growing_sites import add_images, grow, logistic, news, replace_images, sites
 from tests.support.hospitals import REFUSES, Trouble
 
 __all__ = ["sites"]
@@ -24,9 +23,10 @@ THREE = ("east", "north", "west")
 slow = pytest.mark.slow
 
 
-def logistic(**changes):
-    """These defaults never pause."""
-    return growing_sites.logistic(defaults="0.38", **changes)
+@pytest.fixture(autouse=True)
+def agree_to_every_exposure(sites):
+    """Otherwise a run would pause before the sum that these tests look at."""
+    sites.agreed = (*FOUR, "fifth", "sixth", "seventh")
 
 
 def first_run(sites, /, **changes):

@@ -144,7 +144,7 @@ def test_a_test_image_counts_once_in_whatever_form_and_however_often_it_comes(ca
     assert "`test` has no score" in capsys.readouterr().err
 
 
-def test_a_named_call_returns_the_run_that_it_made_with_the_last_defaults() -> None:
+def test_a_named_call_returns_the_run_that_it_made_with_the_key_defaults() -> None:
     earlier = train(None, name="old", defaults="0.38")
     assert train(None, name="old").details == earlier.details
 

@@ -147,7 +147,7 @@ def test_the_start_waits_for_a_site_while_it_advances_and_shows_how_far_it_is():
     [
         pytest.param(lambda seconds: hashing(min(seconds, 30)), 30 + START_S, id="hangs"),
         pytest.param(hashing, 10 * START_S, id="never ends"),
-        pytest.param(lambda _: "1", START_S, id="older worker"),
+        pytest.param(lambda _: "1", START_S, id="no object"),
         pytest.param(lambda seconds: hashing(seconds)[:-1], START_S, id="truncated"),
         pytest.param(lambda seconds: f'{{"work": "{"x" * 10**5}{seconds}"}}', START_S, id="unknown and huge"),
     ],

@@ -37,7 +37,7 @@ def test_a_slow_owner_is_in_the_head_and_the_others_go_on(images, tmp_path, clie
     trace.write_text('{"east-0": 900, "north-0": 900, "south-0": 900, "west-0": 3600}')
     document = {
         "data": {"params": {"root": str(images)}, "partition": "by_domain"}, "model": BACKBONE, "method": "lora",
-        "defaults": "0.32", "rounds": SHORT, "secure_aggregation": masks, "evaluate": {"alone": False, "every": 0},
+        "rounds": SHORT, "secure_aggregation": masks, "evaluate": {"alone": False, "every": 0},
         "simulate": {"latency": {"name": "trace", "params": {"file": str(trace)}}},
     }  # fmt: skip
     outcome = run(read(document, "r", {}), tmp_path)
@@ -70,7 +70,7 @@ def test_a_site_that_misses_round_1_trains_later_and_is_named(sites, masks):  # 
 def test_from_init_to_a_model_that_predicts_through_the_plain_encoder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     files = sorted(paint(tmp_path / "images", domains=("a", "b"), per_class=8).rglob("*.png"))
-    written = quorate.init("images", method="lora", backbone="small", defaults="0.32", verbose=False)
+    written = quorate.init("images", method="lora", backbone="small", verbose=False)
     result = quorate.run(written, rounds={"versions": 3}, verbose=False)
     assert any("for a frozen probe" in said for said in result.verdicts)
     assert result._classifier.facts.doubt.calibrating == 6
@@ -92,7 +92,7 @@ def test_on_a_transformer_the_mlps_train_and_the_probe_reads_inner_blocks(images
     monkeypatch.chdir(tmp_path)
     save_with_inner_blocks(tmp_path / "clip", embed_dim=8)
     document = {
-        "data": {"params": {"root": str(images / "east")}}, "method": "lora", "defaults": "0.32",
+        "data": {"params": {"root": str(images / "east")}}, "method": "lora",
         "model": {"backbone": {"name": "open_clip", "params": {"weights": str(tmp_path / "clip")}}},
         "rounds": {"versions": 2, "max_norm": 1}, "evaluate": {"alone": False},
     }  # fmt: skip
