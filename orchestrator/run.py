@@ -14,6 +14,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from quorate import __version__
 from quorate.compute.tensors import fingerprint
+from quorate.data.reading.part_names import part_named
 from quorate.infra.object_store.presigned import WRITE_ONCE
 from quorate.infra.queues.bus import LocalBus
 from quorate.infra.runtime import CheckedStore, Runtime
@@ -34,9 +35,9 @@ from quorate.orchestrator.storage import keys, more_versions, personal_models
 from quorate.orchestrator.storage.cleanup import sweep
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits, put_once
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
-from quorate.orchestrator.storage.migration import migrated
 from quorate.orchestrator.storage.notices import send_last_notices
 from quorate.orchestrator.storage.outages import TRANSIENT, Backoff, OutageLog, with_retries
+from quorate.orchestrator.storage.places import moved_setting
 from quorate.orchestrator.storage.run_folder import Outcome, Version
 from quorate.orchestrator.storage.waiting import save_waiting
 from quorate.schemas.advice import Command, Flag
@@ -58,6 +59,7 @@ from quorate.schemas.errors import (
 from quorate.schemas.experiment import Experiment, Setting, StoredExperiment
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import OWN
+from quorate.schemas.migrations.domains import as_begun
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.run_records import Commit, Event, Final
 from quorate.schemas.validation_errors import main_error
@@ -139,7 +141,9 @@ def _run(
     if outages.away == KEY_HOLDER:
         require_key_holder(runtime, lease)
     commits = Commits(lease.run, runtime.blobs)
-    plan = replace(plan, experiment=continued(plan.experiment, runtime, lease.run))
+    experiment = continued(plan.experiment, runtime, lease.run)
+    if experiment != plan.experiment:  # its plugins may have other parameters
+        plan = loader.plan(experiment)
     store_experiment(plan.experiment, runtime, lease.run)
     if reopen and (final := commits.final()) and more_versions.is_resumable(final.code):
         more_versions.reopen(commits, plan.experiment)
@@ -316,7 +320,7 @@ def _take_up(loop: Loop, commits: Commits, lease: Lease, outages: OutageLog, *, 
     last = commits.last()
     lease.version = last.version if last else 0  # the key holder may be away before that is loaded
     if last:
-        commit = migrated(last, commits, experiment)
+        commit = _with_present_data(last, commits, experiment)
     else:
         commit = loop.start(__version__, outages.began if outages.away else None)
     extended = more_versions.extended(commit, commits, experiment)
@@ -324,6 +328,14 @@ def _take_up(loop: Loop, commits: Commits, lease: Lease, outages: OutageLog, *, 
     if extended is not commit:
         loop.journal.record("extended", commit.at, commit.version, **_grown(experiment))
     outages.record(loop.journal, commit.at, commit.version)
+
+
+def _with_present_data(last: Commit, commits: Commits, experiment: Experiment) -> Commit:
+    """The last commit, with a setting that makes workers read the data as at first, but where they are now."""
+    stored = Setting.model_validate_json(commits.blobs.get(last.setting))
+    moved = moved_setting(stored, experiment)
+    setting = moved.model_copy(update={"experiment": as_begun(moved.experiment, last, part_named)})
+    return last if setting == stored else last.model_copy(update={"setting": commits.put_setting(canonical(setting))})
 
 
 def _record_end(loop: Loop, commits: Commits, ending: Ending, outages: OutageLog) -> None:

@@ -12,6 +12,7 @@ from rich.console import Console
 
 from quorate.compute import device
 from quorate.data.encoding import encoding_progress
+from quorate.data.reading.part_names import part_named
 from quorate.infra import memory, settings
 from quorate.infra.runtime import Runtime, WorkerFactory, connect
 from quorate.infra.settings import Settings
@@ -36,7 +37,6 @@ from quorate.orchestrator.privacy.budget import another_run
 from quorate.orchestrator.storage import outages, run_folder
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.keys import valid_run_name
-from quorate.orchestrator.storage.migration import as_begun
 from quorate.schemas.advice import Command, Flag, advise, joined
 from quorate.schemas.errors import (
     BlobCorrupt,
@@ -48,6 +48,7 @@ from quorate.schemas.errors import (
     WorkerFault,
 )
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.migrations.domains import as_begun
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
 from quorate.workers.execution.freed_memory import leftovers
@@ -158,7 +159,7 @@ def _check_locally(plan: Plan, name: str, runtime: Runtime, environment: Setting
     """Check the data and the backbone, if this process does the work and the run has not ended."""
     if environment.bus.startswith("local:") and run_names.ending(runtime, name) is None:
         last = Commits(name, runtime.blobs).last()
-        begun = replace(plan, experiment=as_begun(plan.experiment, last))
+        begun = replace(plan, experiment=as_begun(plan.experiment, last, part_named))
         check = partial(preflight.check_locally, begun, environment, console, begun=last is not None)
         for warning in _on_gpu_or_cpu(check, plan.experiment):
             print_lines(console, f"warning: {warning}", wrap=console.is_terminal)

@@ -7,6 +7,7 @@ import secrets
 from collections.abc import Iterator
 from pathlib import Path
 
+from quorate.data.reading.part_names import part_named
 from quorate.infra.local.own_servers import OwnServers
 from quorate.infra.runtime import Runtime
 from quorate.infra.settings import Settings
@@ -16,7 +17,6 @@ from quorate.orchestrator.experiment import preflight, refused_changes, starting
 from quorate.orchestrator.storage import keys, more_versions
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.lease import LEASE_S, Lease
-from quorate.orchestrator.storage.migration import as_begun
 from quorate.orchestrator.storage.places import (
     BACKBONE,
     DATA,
@@ -32,6 +32,7 @@ from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.events import ContinuedEvent, first
 from quorate.schemas.experiment import Experiment, Setting, with_values
+from quorate.schemas.migrations.domains import as_begun
 
 
 def follow(runtime: Runtime, run: str, asked: Experiment, environment: Settings, *, is_given: bool) -> Experiment:
@@ -99,7 +100,7 @@ def _check(known: Experiment, moved: Experiment, commits: Commits, environment: 
     if setting:
         _check_models(changed, moved, setting, commits)
     if last and any(key.startswith(DATA) for key in changed):
-        preflight.check_moved_data(as_begun(moved, last), last, commits.blobs, environment)
+        preflight.check_moved_data(as_begun(moved, last, part_named), last, commits.blobs, environment)
 
 
 def _changed(known: Experiment, moved: Experiment) -> Places:

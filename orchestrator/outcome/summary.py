@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
-from quorate.orchestrator.outcome import absences, new_owners, pace, stored_folds, tuning
+from quorate.orchestrator.outcome import absences, new_owners, pace, tuning
 from quorate.orchestrator.outcome._trust import trust_at
 from quorate.orchestrator.outcome.central_test import central_test_at
 from quorate.orchestrator.outcome.overall import overall_at
@@ -25,6 +25,7 @@ from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.from_events.visitors import VisitorsChoice
+from quorate.schemas.migrations import folds
 from quorate.schemas.names import joined
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.report import Best, Report
@@ -145,7 +146,7 @@ def _warnings(events: Iterable[Event], evaluations: Evaluations) -> Iterator[str
             case kinds.FinishedEvent() if facts.cause in _UNEXPECTED:
                 yield f"the run has ended early, because {facts.reason}"
     yield from absences.refusals(evaluations.refused)
-    yield from stored_folds.warnings(evaluations)
+    yield from folds.warnings(evaluations)
 
 
 def _waits(events: list[Event], totals: Totals) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 
 image_files         opens image files; decoding turns their bytes into pixels, with dicom, bit_depth and other_formats
 jpeg_reduction      decodes a large JPEG at a fraction of its size
+no_data             tells whether a declared "no data" value changes the pixels
 previews            decodes files for a quick look, within a limit on the work
 image_transform     resizes and scales pixels
 decoding_processes  does both for many files

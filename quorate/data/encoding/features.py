@@ -298,7 +298,7 @@ class Features:
                 files = list(zip(keys_of(some), some, strict=True))
                 known = cached({k for k, _ in files} - seen, 2 * self.backbone.dim)
                 missing = {k: path for k, path in files if k not in known and k not in seen}
-                known |= self._image_cache.adopt_legacy(missing, 2 * self.backbone.dim, cached, pool)
+                known |= self._image_cache.migrate(missing, 2 * self.backbone.dim, cached, pool)
                 while files:
                     places = [i for i, (k, _) in enumerate(files) if k not in known and k not in seen]
                     size = min(self._chunk_size, MAX_CHUNK)

@@ -1,5 +1,6 @@
 """The features of one backbone on disk."""
 
+import io
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Executor
 from contextlib import ExitStack, contextmanager, suppress
@@ -9,16 +10,18 @@ from typing import TypeVar
 import structlog
 
 from quorate.data.feature_cache.claims import CLAIMS, EncodingClaims
-from quorate.data.feature_cache.legacy_features import depends_on_no_data, is_reusable, legacy_key
 from quorate.data.feature_cache.sqlite_store import Read, SqliteStore
-from quorate.pixels import jpeg_reduction
+from quorate.pixels import image_files, jpeg_reduction
+from quorate.pixels.decoding import is_plain, open_image
+from quorate.pixels.no_data import depends_on_no_data
 from quorate.schemas.base import digest
-from quorate.schemas.errors import StoreError
+from quorate.schemas.errors import DataError, StoreError
+from quorate.schemas.migrations import features as stored_features
 
 T = TypeVar("T")
 
 IMAGE = "image:shown:"
-"""Prefix of the keys of images. `legacy_features` has an older one."""
+"""Prefix of the keys of images."""
 
 log = structlog.get_logger()
 
@@ -26,12 +29,25 @@ log = structlog.get_logger()
 def image_key(content: bytes, min_side: int = 0) -> str:
     """The key of an image's feature: the content of the file, and its scale if `decode` reduces it with `min_side`.
 
-    A file that earlier releases decoded wrongly has another key than it had then.
+    The key also says if a "no data" value changes the pixels, because a cache may hold a feature that ignores it.
     """
     if depends_on_no_data(content):
         return f"{IMAGE}{digest(content)}:no-data"
     factor = jpeg_reduction.factor(content, min_side)
     return f"{IMAGE}{digest(content)}" + (f":1/{factor}" if factor > 1 else "")
+
+
+def _has_stored_pixels(path: Path, content_digest: str) -> bool:
+    """Whether a feature that is to be migrated was computed from today's pixels. False if the file is no image."""
+    try:
+        data = image_files.read(path)
+        with open_image(io.BytesIO(data)) as image:
+            if is_plain(image):
+                return digest(data) == content_digest
+            stored = stored_features.encoded_pixels(image).tobytes()
+        return digest(data) == content_digest and stored == image_files.decode(path, data).tobytes()
+    except (DataError, ValueError, OSError):
+        return False  # the error is reported when the image is encoded
 
 
 class FeatureCache:
@@ -72,13 +88,13 @@ class FeatureCache:
         self.has_failed = stored is None
         return stored or values
 
-    def adopt_legacy(self, files: Mapping[str, Path], size: int, read: Read, pool: Executor) -> dict[str, bytes]:
-        """Move features of these files from their old keys to the present ones; delete those that are wrong now."""
-        old_keys = {legacy_key(key.removeprefix(IMAGE)): key for key in files}
+    def migrate(self, files: Mapping[str, Path], size: int, read: Read, pool: Executor) -> dict[str, bytes]:
+        """Move these files' features from the keys of `migrations.features` to today's, and delete wrong ones."""
+        old_keys = {stored_features.stored_key(key.removeprefix(IMAGE)): key for key in files}
         if not (rows := read(old_keys, size)):
             return {}
         keys = [old_keys[old] for old in rows]
-        reusable = pool.map(lambda key: is_reusable(files[key], key.removeprefix(IMAGE)), keys)
+        reusable = pool.map(lambda key: _has_stored_pixels(files[key], key.removeprefix(IMAGE)), keys)
         adopted = self.write({key: row for key, row, ok in zip(keys, rows.values(), reusable, strict=True) if ok})
         with suppress(StoreError):
             self._store.delete(rows)

@@ -1,21 +1,12 @@
-"""Tells which features in the cache of an early release are still right. Most are.
-
-The first releases ignored transparency, orientation and all bits beyond the eighth. Those up to 0.11 let a value that a
-file declares as "no data" count for the brightness.
-"""
+"""Tells whether the value that a file declares as "no data" changes its pixels. The key of its feature says so."""
 
 import io
 import re
-from pathlib import Path
 
 import numpy as np
-from PIL import Image
 
 from quorate.pixels import bit_depth, dicom
-from quorate.pixels.decoding import START, is_plain, open_image
-from quorate.pixels.image_files import decode, read
-from quorate.schemas.base import digest
-from quorate.schemas.errors import DataError
+from quorate.pixels.decoding import START, open_image
 
 _PADDING_TAG = re.compile(rb"\x28\0[\x21-\x23]\x01")
 """DICOM's tags for a range of padding, and for the padding of floats."""
@@ -24,30 +15,11 @@ _OTHER_SYNTAX = re.compile(rb"1\.2\.840\.10008\.1\.2\.(2|1\.99)")
 """Big-endian and deflated DICOM, whose tags have other bytes."""
 
 
-def legacy_key(content_digest: str) -> str:
-    """The key under which the first releases cached the feature of an image."""
-    return f"image:{content_digest}"
-
-
-def is_reusable(path: Path, content_digest: str) -> bool:
-    """Whether the image with this content had the same pixels then. False for a file that is not an image."""
-    try:
-        data = read(path)
-        with open_image(io.BytesIO(data)) as image:
-            same = is_plain(image) or _legacy_rgb(image).tobytes() == decode(path, data).tobytes()
-            return same and digest(data) == content_digest
-    except (DataError, ValueError, OSError):
-        return False  # the error is reported when the image is encoded
-
-
-def _legacy_rgb(image: Image.Image) -> Image.Image:
-    if image.mode.startswith("I;16"):
-        image = Image.fromarray((np.asarray(image).astype(np.uint16) >> 8).astype(np.uint8))
-    return image.convert("RGB")
-
-
 def depends_on_no_data(data: bytes) -> bool:
-    """Whether a file had other pixels up to release 0.11. Of DICOM only the header is read. Never raises."""
+    """Whether a file would have other pixels if that value counted for the brightness.
+
+    Of DICOM only the header is read. Never raises.
+    """
     if not _may_declare(data):
         return False
     try:
