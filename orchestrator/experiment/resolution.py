@@ -8,6 +8,7 @@ step can replace a written value unnoticed. That is a conflict.
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 
+from quorate.learning.unused_params import is_changed
 from quorate.orchestrator.experiment import (
     backbone_choice,
     following,
@@ -21,6 +22,7 @@ from quorate.orchestrator.experiment.adjustments import Adjustment, Resolved
 from quorate.orchestrator.experiment.compatibility import conflicts
 from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note, Respelling, leaves
 from quorate.orchestrator.experiment.plan import load_plan
+from quorate.schemas.base import Frozen
 from quorate.schemas.errors import Conflicts
 from quorate.schemas.no_effect import NoEffect
 
@@ -95,7 +97,9 @@ def _overruled(draft: Draft, change: Change) -> Iterator[Adjustment]:
 
 
 def _unused_params(draft: Draft) -> Iterator[str]:
-    """The written parameters that the plugins will ignore."""
+    """The written parameters that the plugins will ignore. A file may spell out all defaults."""
+    params = getattr(draft.method, "params", Frozen())
+    plain = {f"method.params.{name}" for name in type(params).model_fields if not is_changed(params, name)}
     for warning in load_plan(draft.experiment).warnings:
-        if isinstance(warning, NoEffect) and draft.is_written(warning.key):
+        if isinstance(warning, NoEffect) and draft.is_written(warning.key) and warning.key not in plain:
             yield f"{warning}; change that, or leave the key out"
