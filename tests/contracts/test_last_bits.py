@@ -68,7 +68,7 @@ def record(data, home, backbone, monkeypatch):
     def recorded(method, objective="single_label", model=None, **changes):
         method = {"name": method, "params": PARAMS.get(method, {})} if isinstance(method, str) else method
         document = {
-            "method": method, "defaults": "0.38", "secure_aggregation": True,
+            "method": method, "secure_aggregation": True,
             "model": {"backbone": backbone} | (model or {}),
             "rounds": {"versions": 3, "in_flight": 3, "quorum": 3, "floor": 3, "tolerance": 0},
             "evaluate": {"every": 0, "final": False, "alone": False, "personal": False},

@@ -12,12 +12,14 @@ from typing import Literal, get_args, get_origin
 import pytest
 from pydantic import ValidationError
 
+from quorate.api.functions import read
 from quorate.infra import plugins
 from quorate.learning.methods._adapters_of_clients import Adapted
 from quorate.orchestrator.experiment.defaults import with_defaults
+from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from tests.support.objectives import FOR_CLASSES
-from tests.support.parameter_trials import attempt, plan_with, warnings_of
+from tests.support.parameter_trials import attempt, plan_of_file, warnings_of
 
 NOTICEABLE, ROUNDING = 0.02, 1e-3
 """As shares of what the plugin learns, sends or selects."""
@@ -212,6 +214,6 @@ def test_a_setting_that_switches_a_part_off_by_mistake_is_warned_of(name, params
     ids=str,
 )
 def test_the_file_that_check_prints_gets_no_new_warnings(name, params):
-    first = plan_with("method", name, params)
-    again = plan_with("method", name, with_defaults(first)["method"]["params"])
+    first = plan_of_file(name, params)
+    again = plan(read(with_defaults(first), None, {}))
     assert warnings_of(again) == warnings_of(first)

@@ -1,4 +1,4 @@
-"""The methods' defaults on features like those of a published CLIP, against those of release 0.3."""
+"""The methods' defaults on features like those of a published CLIP, against the fixed steps of stored runs."""
 
 from dataclasses import replace
 from statistics import fmean
@@ -18,6 +18,9 @@ from tests.support.toys import experiment, setting
 
 Scene = tuple[torch.Tensor, Owners]
 """The class texts and the owners."""
+
+FIXED_STEPS = ("steps",)
+"""The stored fact that a run's steps do not follow its features."""
 
 
 def photographs(dim: int = 128) -> Scene:
@@ -47,9 +50,10 @@ def icons(classes: int = 60, dim: int = 64) -> Scene:
     return texts, {"owner": (images(torch.arange(classes // 2).repeat(2)), images(torch.arange(classes).repeat(10)))}
 
 
-def federation(scene: Scene, method: str, defaults: str = "0.4", **params: object) -> Federation:
+def federation(scene: Scene, method: str, legacy: tuple[str, ...] = (), **params: object) -> Federation:
     texts, owners = scene
-    of = replace(setting(experiment(defaults=defaults), classes=len(texts)), texts=texts, dim=texts.shape[1], scale=100)
+    asked = experiment().model_copy(update={"legacy": legacy})
+    of = replace(setting(asked, classes=len(texts)), texts=texts, dim=texts.shape[1], scale=100)
     return Federation(load("quorate.learning.methods", Choice(name=method, params=params)), of, owners)
 
 
@@ -63,20 +67,21 @@ def logistic_regression(owners: Owners) -> float:
 def test_it_comes_within_3_points_of_pooled_logistic_regression(method: str) -> None:
     scene = photographs()
     goal = logistic_regression(scene[1]) - 0.03
-    assert federation(scene, method, "0.3").accuracy_after(20) < goal < federation(scene, method).accuracy_after(20)
+    before, now = (federation(scene, method, legacy).accuracy_after(20) for legacy in (FIXED_STEPS, ()))
+    assert before < goal < now
 
 
 def test_local_only_comes_within_3_points_of_logistic_regression_alone() -> None:
     scene = photographs()
     goal = fmean(logistic_regression({name: parts}) for name, parts in scene[1].items()) - 0.03
-    before, now = (federation(scene, "local_only", defaults).accuracy_after(20) for defaults in ("0.3", "0.4"))
+    before, now = (federation(scene, "local_only", legacy).accuracy_after(20) for legacy in (FIXED_STEPS, ()))
     assert before < goal < now
 
 
 @pytest.mark.parametrize("method", ["fedins", "zoopfl", "fedlalr", "ridge"])
 def test_few_images_of_many_classes_do_not_ruin_zero_shot(method: str) -> None:
     goal = federation(icons(), "zero_shot").accuracy_after(0) - 0.03
-    before, now = (federation(icons(), method, defaults).accuracy_after(20) for defaults in ("0.3", "0.4"))
+    before, now = (federation(icons(), method, legacy).accuracy_after(20) for legacy in (FIXED_STEPS, ()))
     assert before < goal < now
 
 
@@ -91,8 +96,8 @@ def test_few_images_of_many_classes_do_not_ruin_zero_shot(method: str) -> None:
         ("ridge", {"penalty": 1}),
     ],
 )
-def test_given_values_mean_the_same_with_all_defaults(method: str, params: dict[str, object]) -> None:
-    before, now = (federation(photographs(), method, defaults, **params) for defaults in ("0.3", "0.4"))
+def test_given_values_mean_the_same_in_a_stored_run(method: str, params: dict[str, object]) -> None:
+    before, now = (federation(photographs(), method, legacy, **params) for legacy in (FIXED_STEPS, ()))
     assert before.accuracy_after(1) == now.accuracy_after(1)
     assert fingerprint(before.state.tensors["all"]) == fingerprint(now.state.tensors["all"])
 

@@ -28,7 +28,7 @@ def drawn(count, seed, parts=1):
 
 def trained(train, fold_of=None, val=None, versions=20, *, has_folds=True, **params):
     """The method, its setting and its last model. The features' width says whether they have statistics."""
-    setting = toys.setting(toys.experiment(use_all_labels=has_folds), classes=CLASSES)
+    setting = toys.setting(toys.experiment(method={"name": "logistic"}, use_all_labels=has_folds), classes=CLASSES)
     setting = replace(setting, statistics=(DIM,) * (train.x.shape[1] // DIM - 1))
     method, val = Logistic(Logistic.Params(**params)), Examples(train.x[:0], train.y[:0]) if val is None else val
     state, private = method.init(setting), {}

@@ -40,7 +40,7 @@ class Trained:
     """Two owners, who have the halves of the images."""
 
     def __init__(self, train, versions=40, has_folds=False, **params):
-        asked = toys.experiment(objective="multi_label", use_all_labels=has_folds)
+        asked = toys.experiment(method={"name": "logistic"}, objective="multi_label", use_all_labels=has_folds)
         self.parts = train.x.shape[1] // DIM
         self.setting = replace(toys.setting(asked, classes=LABELS + 1), statistics=(DIM,) * (self.parts - 1))
         self.method = Logistic(Logistic.Params(**params))

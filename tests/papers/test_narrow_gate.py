@@ -25,12 +25,13 @@ NARROW = {"name": "fedclip", "params": {"preset": "narrow"}}
 
 
 def joint(**changes):
-    return resolved_joint(**changes).experiment
-
-
-def resolved_joint(**changes):
     document = {"sites": ["a", "b", "c"], "model": {"inner_blocks": True}, "method": NARROW, "use_all_labels": True}
-    return resolved(document | changes, "r", {})
+    return resolved(document | changes, "r", {}).experiment
+
+
+def by_default(**changes):
+    """FedCLIP as it is resolved from a file that names no preset."""
+    return resolved({"sites": ["a", "b", "c"], "method": "fedclip"} | changes, "r", {})
 
 
 @pytest.fixture(scope="module")
@@ -126,9 +127,9 @@ def test_with_privacy_the_run_takes_the_default_gate_and_no_moments_leave():
     def says_moments(experiment):
         return any("deviation" in item.what for item in disclosures(experiment.model_dump(mode="json")))
 
-    private = joint(privacy={"epsilon": 8}, method=NARROW | {"params": {"preset": "narrow", "hidden": 4, "lr": 0.1}})
+    private = by_default(privacy={"epsilon": 8}, method={"name": "fedclip", "params": {"lr": 0.1}}).experiment
     assert private.method.params == {"lr": 0.1} and not private.use_all_labels
-    assert says_moments(joint()) and not says_moments(private)
+    assert says_moments(by_default().experiment) and not says_moments(private)
 
 
 @pytest.mark.parametrize(
@@ -142,9 +143,23 @@ def test_with_privacy_the_run_takes_the_default_gate_and_no_moments_leave():
         ({"method": NARROW | {"name": "logistic"}}, "method logistic has no preset narrow"),
     ],
 )
-def test_a_change_that_the_preset_cannot_bear_drops_it_with_a_warning(changes, cause):
-    assert joint(**changes).method.params == {}
-    assert cause in resolved_joint(**changes).warnings[0]
+def test_a_change_that_the_written_preset_cannot_bear_is_refused(changes, cause):
+    with pytest.raises(ConfigError, match=cause):
+        joint(**changes)
+
+
+@pytest.mark.parametrize(
+    ("changes", "cause"),
+    [
+        ({"transforms": ["momentum"]}, "transforms would change them"),
+        ({"codec": "cvlc"}, "codec cvlc would change them"),
+        ({"rounds": {"server_lr": 2}}, "rounds.server_lr would change them"),
+    ],
+)
+def test_a_change_that_the_default_preset_cannot_bear_drops_it_with_a_note(changes, cause):
+    found = by_default(**changes)
+    assert found.experiment.method.params == {}
+    assert any(cause in note for note in found.notes)
 
 
 def test_a_site_that_refuses_inner_blocks_sends_no_moments():
@@ -156,4 +171,4 @@ def test_a_site_that_refuses_inner_blocks_sends_no_moments():
 
 def test_hidden_is_refused_where_it_would_do_nothing():
     with pytest.raises(ConfigError, match="hidden is only for preset narrow"):
-        joint(method={"name": "fedclip", "params": {"hidden": 4}})
+        joint(method={"name": "fedclip", "params": {"preset": "default", "hidden": 4}})

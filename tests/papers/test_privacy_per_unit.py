@@ -144,9 +144,10 @@ def test_no_image_affects_the_part_of_another() -> None:
 
 
 def test_one_line_turns_logistic_into_its_private_form() -> None:
-    made = read(FILE | {"rounds": {"versions": 7, "in_flight": 4, "quorum": 3, "floor": 2}}, None, {})
+    data = {"name": "shapes", "partition": {"name": "iid", "params": {"clients": 4}}}
+    made = read(FILE | {"data": data, "rounds": {"versions": 7, "in_flight": 4, "quorum": 3, "floor": 2}}, None, {})
     assert (made.method.name, made.privacy.participations, made.privacy.noise_by) == ("clipped_logistic", 7, "clients")
-    assert "4 owners add 2 times the noise" in next(privacy_warnings(plan(made)))
+    assert any("4 owners add 2 times the noise" in warning for warning in privacy_warnings(plan(made)))
     assert "unit" not in Privacy(epsilon=1).model_dump()
 
 

@@ -23,7 +23,7 @@ from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run
 from tests.support.small_runs import SLOW, SYNC, events, small
 from tests.support.tiers import Sweep
-from tests.support.toys import client, paint, setting
+from tests.support.toys import client, experiment, paint, setting
 
 ROBUST = {
     "median": {"hostile": 2}, "trimmed_mean": {"hostile": 2}, "krum": {"hostile": 2}, "geometric_median": {},
@@ -246,17 +246,15 @@ def test_two_of_ten_hostile_updates_cannot_move_it_far_and_the_order_does_not_ma
 
 @pytest.mark.parametrize(("name", "params", "least"), [("krum", {"hostile": 2}, 7), ("krum", {"multi": 4}, 7),
     ("trimmed_mean", {"hostile": 2}, 5), ("median", {"hostile": 2}, 5), ("geometric_median", {}, 3)])  # fmt: skip
-def test_fewer_updates_than_a_rule_needs_are_refused(
-    images: Path, name: str, params: dict[str, int], least: int
-) -> None:
+def test_fewer_updates_than_a_rule_needs_are_refused(name: str, params: dict[str, int], least: int) -> None:
     rows = [[float(i)] for i in range(least)]
     of(rule(name, **params), rows)
     with pytest.raises(AggregationError, match=f"at least {least}"):
         of(rule(name, **params), rows[1:])
     rounds, chosen = {**SYNC, "in_flight": 9, "quorum": 9}, {"aggregator": {"name": name, "params": params}}
-    plan(small(images, rounds={**rounds, "floor": least}, **chosen))
+    plan(experiment(rounds={**rounds, "floor": least}, **chosen))
     with pytest.raises(ConfigError, match=f"needs at least {least} updates; use rounds.floor: {least}"):
-        plan(small(images, rounds={**rounds, "floor": least - 1}, **chosen))
+        plan(experiment(rounds={**rounds, "floor": least - 1}, **chosen))
 
 
 # --- whole runs

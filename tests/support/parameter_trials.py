@@ -41,7 +41,10 @@ class Trial:
 
 
 def plan_with(family, name, params, **more):
-    """more: other keys of the experiment."""
+    """more: other keys of the experiment.
+
+    It is not resolved, because the loader refuses a parameter that is said to have no effect, and trials check that.
+    """
     versions = SELECTIONS if family == "selector" else VERSIONS
     owners = 1 if name == "centralised" else 9
     keys = {
@@ -52,7 +55,15 @@ def plan_with(family, name, params, **more):
     }
     keys[family] = {"name": name, "params": params}
     keys["model"] |= more.pop("model", {})
-    return plan(toys.experiment("/nowhere", **keys | more))
+    return plan(toys.written("/nowhere", **keys | more))
+
+
+def plan_of_file(name, params):
+    """The plan of a method with the defaults that a user's file gets."""
+    written = plan_with("method", name, params)
+    public = {"public": {"name": "shapes"}} if written.method.traits.needs_public else {}
+    keys = written.experiment.model_dump(include={"method", "model"}, exclude_unset=True)
+    return plan(toys.experiment("/nowhere", **keys, **public))
 
 
 def warnings_of(planned):

@@ -26,7 +26,9 @@ class Round:
     """Its floor is 3. key_holder: a folder, or a URL."""
 
     def __init__(self, key_holder, *, privacy=None, masked=False, quorum=3):
-        made = experiment(privacy=privacy, secure_aggregation=masked, rounds={"quorum": quorum, "floor": 3})
+        rounds = {"in_flight": quorum, "quorum": quorum, "floor": 3}
+        method = "logistic" if privacy and "unit" in privacy else "fedclip"
+        made = experiment(method={"name": method}, privacy=privacy, secure_aggregation=masked, rounds=rounds)
         url = f"file:{key_holder}" if isinstance(key_holder, Path) else key_holder
         self.mechanism = Mechanism(made, made.privacy and Budget.of(made.privacy), "r", url)
 

@@ -29,7 +29,6 @@ STORED = (
     "workers.execution.failures",
     "workers.governance.gate",
     "workers.governance.refusals",
-    # Texts of earlier releases
 )
 """Modules and packages whose text is stored or sent. It has no values then, so `HostCommands` searches it."""
 

@@ -60,13 +60,14 @@ def test_a_column_can_say_whose_an_image_is(folder: Path, tmp_path: Path) -> Non
 
 def test_pacs_runs_by_its_name_on_data_with_the_columns_of_the_hub(tmp_path: Path) -> None:
     """flwrlabs/pacs has the columns image, domain (text) and label (a class by number), and one split, train."""
-    parquet(paint(tmp_path / "images", domains=("cartoon", "photo", "sketch"), per_class=5), tmp_path / "hub")
+    domains = ("art_painting", "cartoon", "photo", "sketch")
+    parquet(paint(tmp_path / "images", domains=domains, per_class=5), tmp_path / "hub")
     file = shipped("pacs")
     assert file is not None and "name: flwrlabs/pacs" in file.read_text()
     pacs = read_experiment(file, ["data.params.name=null", f"data.params.folder={tmp_path / 'hub'}"])
     assert pacs.data is not None
     owners = read_owners(pacs.data, seed=0, cache=tmp_path)
-    assert sorted(owners.clients) == ["cartoon-0", "photo-0"] and [*owners.held_out] == ["sketch"]
+    assert sorted(owners.clients) == ["art_painting-0", "cartoon-0", "photo-0"] and [*owners.held_out] == ["sketch"]
     assert {len(owner.images) for owner in owners.clients.values()} == {15}
 
 

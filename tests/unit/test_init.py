@@ -54,14 +54,11 @@ def test_all_labels_are_used_unless_the_set_is_large(folder: Path, monkeypatch: 
     assert quorate.init("few", verbose=False)["use_all_labels"] is False
 
 
-def test_a_program_that_adds_parameters_of_fedclip_still_gets_fedclip(folder: Path, capsys) -> None:
+def test_parameters_of_fedclip_do_not_change_the_proposed_method(folder: Path) -> None:
     proposed = quorate.init(paint(folder / "images"))
     assert proposed["method"] == {"name": "logistic"} and proposed["model"]["backbone"]["name"] == "open_clip"
-    method = read(proposed, None, {"method": {"params": {"epochs": 5}}}).method
-    assert (method.name, method.params) == ("fedclip", {"epochs": 5})
-    assert "uses fedclip" in capsys.readouterr().err
     with pytest.raises(ConfigError, match="unknown key 'epochs'"):
-        read(proposed, None, {"method": {"name": "logistic", "params": {"epochs": 5}}})
+        read(proposed, None, {"method": {"params": {"epochs": 5}}})
 
 
 def test_the_backbone_fits_the_images_and_the_words(folder: Path) -> None:

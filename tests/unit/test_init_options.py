@@ -57,7 +57,7 @@ def test_fedclip_runs_without_an_edit():
 
 
 def test_another_backbone_of_the_hub_is_not_quantised():
-    params = quorate.init("data", backbone="some/clip@main")["model"]["backbone"]["params"]
+    params = read(quorate.init("data", backbone="some/clip@main"), None, {}).model.backbone.params
     assert (params["repo"], params["precision"]) == ("some/clip@main", "auto")
 
 

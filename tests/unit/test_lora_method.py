@@ -117,7 +117,7 @@ def test_the_test_share_keeps_patients_whole_and_a_given_test_split(tmp_path):
 
 
 def resolved(**changes):
-    return plan(read({"sites": ["a", "b", "c"], "method": "lora", "defaults": "0.31"} | changes, "r", {})).experiment
+    return plan(read({"sites": ["a", "b", "c"], "method": "lora"} | changes, "r", {})).experiment
 
 
 def test_the_defaults_neither_flip_nor_turn_and_give_way_to_written_keys():
@@ -176,8 +176,9 @@ def test_the_time_left_follows_the_last_rounds_and_counts_down():
     assert [left.text(10, now) for now in (5120, 5180, 9999)] == [f"about {n} min left" for n in (20, 19, 18)]
 
 
-def test_older_files_keep_the_rounding_of_their_attention():
-    assert (resolved().method.params, resolved(defaults="0.32").method.params) == ({}, {"fast_attention": True})
+def test_fast_attention_is_on_unless_the_file_turns_it_off():
+    assert resolved().method.params == {"fast_attention": True}
+    assert not plan(resolved(method={"name": "lora", "params": {"fast_attention": False}})).method.params.fast_attention
 
 
 def test_frozen_attention_makes_one_product_for_all_tokens():

@@ -35,8 +35,6 @@ class Silent(Stating):
 class Computing(FederatedLora):
     profile = MethodProfile(fewest_public_images=int("7"))
 """
-BY_NAME = {"api.functions": "programs for release 0.3"}
-"""The modules that may compare a method's name, and why."""
 
 
 @pytest.fixture
@@ -83,7 +81,7 @@ def test_the_profile_in_the_manual_sets_the_versions_and_keeps_the_rank(outside,
     page = (Path(__file__).parents[2] / "docs/methods.md").read_text(encoding="utf-8")
     (tmp_path / "profiled/own.py").write_text(page.partition("low_rank.py -->\n```python")[2].partition("```")[0])
     name = "profiled.own:LowRank"
-    document = Document({"name": "r", "defaults": "0.36", "sites": ["a"], "method": name})
+    document = Document({"name": "r", "sites": ["a"], "method": name})
     assert parse_experiment(document, tmp_path).rounds.versions == 30
     assert inheriting(Choice(name=name), Choice(name=name, params={"rank": 3})).params == {"rank": 3}
 
@@ -118,9 +116,9 @@ def compares_a_name(source: str) -> bool:
     return any(quoted.search(ast.unparse(node)) for node in nodes if isinstance(node, ast.Compare | ast.MatchValue))
 
 
-def test_only_the_listed_modules_compare_the_name_of_a_method():
-    files = {name: f for name, f in product_files().items() if not name.startswith(("learning.methods.", "compat."))}
-    assert {name for name, file in files.items() if compares_a_name(file.read_text())} == BY_NAME.keys()
+def test_only_methods_compare_the_name_of_a_method():
+    files = {name: f for name, f in product_files().items() if not name.startswith("learning.methods.")}
+    assert {name for name, file in files.items() if compares_a_name(file.read_text())} == set()
     assert compares_a_name('e.method.name in ("lora", other)')
 
 

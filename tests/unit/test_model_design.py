@@ -11,6 +11,7 @@ from quorate.learning.model_design import METHODS, designs
 from quorate.orchestrator.experiment.inherited_params import inheriting
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import PluginError
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
 from tests.support.toys import examples, experiment, pictured, setting
 
@@ -75,7 +76,15 @@ def test_unset_parameters_of_the_model_follow_the_earlier_run(earlier, asked, ex
     assert inheriting(asked, earlier).model_dump() == (expected or asked).model_dump()
 
 
-def test_a_stored_run_goes_on_with_or_without_inherited_parameters_but_not_with_others():
-    asked = experiment().model_copy(update={"method": inheriting(lora(), lora(alpha=64))})
-    stored = [experiment(method=choice) for choice in (lora(), lora(alpha=64), lora(alpha=2))]
-    assert [asked.continuing(known) == known for known in stored] == [True, True, False]
+def inheriting_alpha_64():
+    return experiment(method=lora()).model_copy(update={"method": inheriting(lora(), lora(alpha=64))})
+
+
+def test_a_stored_run_goes_on_with_its_inherited_parameters_but_not_with_others():
+    stored = [experiment(method=choice) for choice in (lora(alpha=64), lora(alpha=2))]
+    assert [inheriting_alpha_64().continuing(known) == known for known in stored] == [True, False]
+
+
+def test_a_migrated_run_that_began_without_inherited_parameters_goes_on_without_them():
+    stored = Experiment.from_stored(experiment(method=lora()).model_dump(mode="json") | {"defaults": "0.4"})
+    assert inheriting_alpha_64().continuing(stored) == stored

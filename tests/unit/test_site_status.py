@@ -30,7 +30,7 @@ from tests.support.states import (
 )
 
 MANUAL = Path(__file__).parents[2] / "docs/reference/rounds.md"
-PLAN = plan(joint(defaults="0.38"))
+PLAN = plan(joint())
 ROUNDS = Rounds(versions=4, min_updates=2)
 JOINS_BY = max(ROUNDS.unattended_s, START_S)
 

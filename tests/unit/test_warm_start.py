@@ -80,9 +80,7 @@ def test_submit_loads_no_torch_beside_an_idle_service_whose_run_then_finishes(tm
     quorate, env = [sys.executable, "-X", "importtime", "-m", "quorate"], clean_environment()
     run = partial(subprocess.run, cwd=tmp_path, env=env, capture_output=True, encoding="utf-8", check=False)
     data = {"params": {"root": str(paint(tmp_path / "images", per_class=3))}}
-    (tmp_path / "toy.yaml").write_text(
-        json.dumps({"name": "toy", "data": data, "model": BACKBONE, "method": "ridge", "defaults": "0.38"})
-    )
+    (tmp_path / "toy.yaml").write_text(json.dumps({"name": "toy", "data": data, "model": BACKBONE, "method": "ridge"}))
     with subprocess.Popen([*quorate, "service"], cwd=tmp_path, env=env, stderr=subprocess.DEVNULL) as service:
         try:
             eventually(lambda: "redis" not in run([*quorate, "submit"]).stderr, "the spare loop waits")
