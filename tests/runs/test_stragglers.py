@@ -14,6 +14,7 @@ from quorate.schemas.base import canonical
 from quorate.schemas.causes import Stop
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import START_S, Experiment
+from quorate.schemas.migrations import experiments
 from quorate.workers.governance._run_files import has_seen_end
 from tests.support.embedded import Killed, run
 from tests.support.hospitals import BACKBONE, PENDING, SITES, Federation, Trouble, assert_sites_survive_crashes, painted
@@ -21,12 +22,19 @@ from tests.support.objectives import FOR_CLASSES
 from tests.support.small_runs import PARAMS, events
 
 DEADLINE_S = 60
-NEW, OLD = {"versions": 20, "tolerance": 0.015, "min_updates": 3}, {"versions": 6}
+WAITING = {"versions": 20, "min_updates": 3}
+SETTLING = WAITING | {"tolerance": 0.015}
+BY_DEADLINE = {"versions": 6, "tolerance": None, "min_updates": 0}
 ENCODING = {"code": "client", "pending": True, "message": "still encoding images: 900 left, up to 9 min"}
 
 
-def joint(rounds=NEW, **changes):
+def joint(rounds=SETTLING, **changes):
     return read({"sites": SITES, "model": BACKBONE, "method": "logistic", "rounds": rounds} | changes, "r", {})
+
+
+def rounds_for(method):
+    """Only `logistic` can end by a tolerance."""
+    return SETTLING if method == "logistic" else WAITING
 
 
 def counted(outcome, owner):
@@ -54,7 +62,7 @@ def healthy(images, tmp_path_factory):
 def test_a_run_ends_with_the_first_small_change_and_has_the_result_of_so_many_versions(images, tmp_path, healthy):
     *before, last = (e.facts["change"] for e in events(healthy.events, "closed"))
     assert (healthy.report.status, healthy.report.reason) == ("finished", Stop.SETTLED.words())
-    assert last < NEW["tolerance"] <= min(before) and 3 < healthy.report.version < 10
+    assert last < SETTLING["tolerance"] <= min(before) and 3 < healthy.report.version < 10
     planned = Federation(tmp_path, images).run(joint({"versions": healthy.report.version})).report
     assert planned.benefit and planned.reliability
     for part in ("adapter_sha256", "accuracy", "benefit", "reliability"):
@@ -63,7 +71,7 @@ def test_a_run_ends_with_the_first_small_change_and_has_the_result_of_so_many_ve
 
 @pytest.mark.slow
 def test_a_settled_run_goes_on_with_a_lower_tolerance_or_another_site(images, tmp_path, healthy):
-    sites, finer = Federation(tmp_path, images), NEW | {"tolerance": 0.005}
+    sites, finer = Federation(tmp_path, images), SETTLING | {"tolerance": 0.005}
     sites.run(joint())
     assert has_seen_end(tmp_path / "east", "r")
     longer = sites.run(joint(finer)).report
@@ -75,12 +83,12 @@ def test_a_settled_run_goes_on_with_a_lower_tolerance_or_another_site(images, tm
 @pytest.mark.parametrize(
     ("rounds", "method", "inner_blocks", "server_lr"),
     [
-        (NEW, "logistic", True, 3),
-        (NEW | {"tolerance": 0}, "logistic", True, 3),
-        (NEW | {"server_lr": 1}, "logistic", True, 1),
-        (NEW, "logistic", False, 1),
-        (NEW, "fedclip", True, 1),
-        (OLD, "logistic", True, 1),
+        (SETTLING, "logistic", True, 3),
+        (SETTLING | {"tolerance": 0}, "logistic", True, 3),
+        (SETTLING | {"server_lr": 1}, "logistic", True, 1),
+        (SETTLING, "logistic", False, 1),
+        (WAITING, {"name": "fedclip", "params": {"preset": "narrow"}}, True, 1),
+        (BY_DEADLINE, "logistic", True, 1),
     ],
 )
 def test_only_logistic_with_inner_blocks_and_a_tolerance_takes_longer_steps(rounds, method, inner_blocks, server_lr):
@@ -123,7 +131,7 @@ def test_the_others_go_on_and_a_slow_site_still_counts_and_is_scored(images, tmp
 @pytest.mark.parametrize(("method", "versions"), [("logistic", 4), ("fedclip", 4), ("fedclip", 12)])
 def test_the_others_neither_use_up_the_versions_nor_make_a_slow_update_too_stale(images, tmp_path, method, versions):
     outcome = Federation(tmp_path, images, seconds={"south": 25}).run(
-        joint(NEW | {"versions": versions, "max_staleness": 2}, method=method)
+        joint(rounds_for(method) | {"versions": versions, "max_staleness": 2}, method=method)
     )
     assert counted(outcome, "south") >= 3 and not events(outcome.events, "lost", "rejected")
 
@@ -144,7 +152,11 @@ def test_a_site_is_waited_for_while_it_encodes(images, tmp_path, kind):
 def test_a_site_that_keeps_failing_or_never_approves_does_not_hold_the_run(
     images, tmp_path, *, kind, failure, method, reason
 ):
-    report = Federation(tmp_path, images, [Trouble("south", kind, 0, inf, failure)]).run(joint(method=method)).report
+    report = (
+        Federation(tmp_path, images, [Trouble("south", kind, 0, inf, failure)])
+        .run(joint(rounds_for(method), method=method))
+        .report
+    )
     assert report.reason == reason and report.virtual_seconds <= DEADLINE_S + (START_S if kind == "describe" else 0)
 
 
@@ -153,7 +165,7 @@ def test_a_site_that_keeps_failing_or_never_approves_does_not_hold_the_run(
 def test_a_slower_site_counts_again_after_several_failures(images, tmp_path, failure):
     speeds = {"east": 8, "north": 8, "south": 12}
     sites = Federation(tmp_path, images, [Trouble("south", "train", 1, 25, failure)], seconds=speeds)
-    assert counted(sites.run(joint(NEW | {"versions": 8}, method="fedclip")), "south") == 6
+    assert counted(sites.run(joint(WAITING | {"versions": 8}, method="fedclip")), "south") == 6
 
 
 @pytest.mark.slow
@@ -167,8 +179,8 @@ def test_a_late_approval_or_one_failure_does_not_exclude_a_slow_site(images, tmp
 
 
 @pytest.mark.slow
-def test_a_method_that_averages_waits_for_a_slow_site_and_loses_nothing(images, tmp_path):
-    made = joint(NEW | {"versions": 5}, method="fedclip")
+def test_without_keep_latest_a_method_that_averages_waits_for_a_slow_site_and_loses_nothing(images, tmp_path):
+    made = joint(WAITING | {"versions": 5, "keep_latest": False}, method="fedclip")
     slow = Federation(tmp_path / "slow", images, seconds={"south": 90}).run(made).report
     assert slow.adapter_sha256 == Federation(tmp_path / "healthy", images).run(made).report.adapter_sha256
 
@@ -176,13 +188,13 @@ def test_a_method_that_averages_waits_for_a_slow_site_and_loses_nothing(images, 
 @pytest.mark.slow
 def test_a_site_that_joins_the_only_round_counts_in_it(images, tmp_path):
     sites = Federation(tmp_path, images, [Trouble("south", "describe", 0, 45)], seconds={"south": 5})
-    assert counted(sites.run(joint(NEW | {"versions": 1}, method="ridge")), "south") == 1
+    assert counted(sites.run(joint(WAITING | {"versions": 1}, method="ridge")), "south") == 1
 
 
 @pytest.mark.slow
 def test_other_variants_leave_a_slow_site_its_versions(images, tmp_path):
     sites = Federation(tmp_path, images, seconds={"east": 1, "north": 1, "south": 25})
-    outcome = sites.run(joint(NEW | {"versions": 12, "max_staleness": 2}, method="user_centric"))
+    outcome = sites.run(joint(WAITING | {"versions": 12, "max_staleness": 2}, method="user_centric"))
     assert sum("south" in e.facts["weights"] for e in events(outcome.events, "closed")) >= 3
 
 
@@ -199,7 +211,7 @@ def test_a_slow_owner_has_ten_deadlines(images, tmp_path, seconds, counts):
     (tmp_path / "trace.json").write_text(json.dumps({"south-0": seconds}))
     data = {"params": {"root": images}, "partition": "by_domain"}
     simulate = {"latency": {"name": "trace", "params": {"file": tmp_path / "trace.json"}}}
-    rounds = NEW | {"in_flight": 4, "quorum": 3, "floor": 2}
+    rounds = SETTLING | {"in_flight": 4, "quorum": 3, "floor": 2}
     outcome = run(joint(rounds, sites=None, data=data, simulate=simulate), tmp_path)
     assert outcome.report.reason == Stop.SETTLED.words()
     assert counted(outcome, "south-0") >= 3 if counts else outcome.report.virtual_seconds < seconds
@@ -214,11 +226,12 @@ def test_no_crash_loses_an_update_of_a_slow_site(images, tmp_path, sweep):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("rounds", [NEW | {"versions": 6}, OLD], ids=["new", "old"])
+@pytest.mark.parametrize("waits", [True, False], ids=["waiting", "by deadline"])
 @pytest.mark.parametrize("method", ["logistic", "fedclip"])
 @pytest.mark.parametrize("kind", ["describe", "init", "train", "evaluate"])
-def test_an_offline_site_costs_about_one_deadline(images, tmp_path, healthy, *, rounds, method, kind):
-    last = healthy.report.version if method == "logistic" and rounds is not OLD else 6
+def test_an_offline_site_costs_about_one_deadline(images, tmp_path, healthy, *, waits, method, kind):
+    rounds = rounds_for(method) | {"versions": 6} if waits else BY_DEADLINE
+    last = healthy.report.version if method == "logistic" and waits else 6
     dead = Trouble("east", kind, {"train": 1, "evaluate": last}.get(kind, 0), inf)
     outcome = Federation(tmp_path, images, [dead]).run(joint(rounds, method=method))
     assert outcome.report.status == "finished" and scored(outcome) == {"north", "south"}
@@ -234,7 +247,7 @@ def at_sites(name):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", list(filter(at_sites, FOR_CLASSES)))
 def test_it_does_with_every_method(images, tmp_path, name):
-    made = joint(NEW | {"versions": 6}, method={"name": name, "params": PARAMS.get(name, {})})
+    made = joint(rounds_for(name) | {"versions": 6}, method={"name": name, "params": PARAMS.get(name, {})})
     outcome = Federation(tmp_path, images, [Trouble("south", "train", 1, inf)]).run(made)
     assert outcome.report.status == "finished" and scored(outcome) == {"east", "north"}
     assert outcome.report.virtual_seconds <= DEADLINE_S + 2
@@ -262,20 +275,20 @@ def test_a_site_that_returns_after_the_end_gets_the_settled_model(images, tmp_pa
 @pytest.mark.slow
 def test_a_site_that_is_busy_with_another_run_is_not_offline(images, tmp_path):
     busy = Trouble("south", "evaluate", 6, 5 * DEADLINE_S)
-    assert scored(Federation(tmp_path, images, [busy], seconds={"south": 0}).run(joint(OLD))) == set(SITES)
+    assert scored(Federation(tmp_path, images, [busy], seconds={"south": 0}).run(joint(BY_DEADLINE))) == set(SITES)
 
 
 @pytest.mark.slow
 def test_after_an_outage_of_all_sites_only_the_dead_one_is_given_up(images, tmp_path):
     away = {"east": 1000, "north": 1000, "south": 1030, "west": inf}
     sites = Federation(tmp_path, images, [Trouble(site, "evaluate", 6, seconds) for site, seconds in away.items()])
-    outcome = sites.run(joint(OLD, sites=tuple(away)))
+    outcome = sites.run(joint(BY_DEADLINE, sites=tuple(away)))
     assert scored(outcome) == set(SITES) and outcome.report.virtual_seconds == 1000 + DEADLINE_S
 
 
 @pytest.mark.slow
 def test_a_chosen_start_s_also_holds_for_offline_sites(images, tmp_path):
-    outcome = Federation(tmp_path, images, [Trouble("south", "describe", 0, 700)]).run(joint(OLD, start_s=900))
+    outcome = Federation(tmp_path, images, [Trouble("south", "describe", 0, 700)]).run(joint(BY_DEADLINE, start_s=900))
     assert outcome.commit.began == 700
 
 
@@ -286,7 +299,7 @@ def test_three_masked_sites_pause_for_one_and_can_be_told_to_finish(images, tmp_
             assert event.facts["sites"] == ["south"]
             FileState(tmp_path / "state").flag("r", "finish")
 
-    made = joint(NEW | {"versions": 3}, secure_aggregation=True, evaluate={"every": 1})
+    made = joint(SETTLING | {"versions": 3}, secure_aggregation=True, evaluate={"every": 1})
     outcome = Federation(tmp_path, images, [Trouble("south", kind, version, inf)]).run(made, watch=finish)
     report = outcome.report
     assert (report.status, report.reason, report.version) == ("finished", Stop.ON_REQUEST.words(), version)
@@ -301,7 +314,10 @@ def test_a_paused_run_takes_a_lower_floor_unless_its_masks_rest_on_it(images, tm
         if event.event == "paused":
             raise Killed
 
-    sites, rounds = Federation(tmp_path, images, [Trouble("south", "train", 1, inf)]), OLD | {"quorum": 3, "floor": 3}
+    sites, rounds = (
+        Federation(tmp_path, images, [Trouble("south", "train", 1, inf)]),
+        BY_DEADLINE | {"quorum": 3, "floor": 3},
+    )
     with pytest.raises(Killed):
         sites.run(joint(rounds, secure_aggregation=masks), watch=stop)
     lower = joint(rounds | {"floor": 2}, secure_aggregation=masks)
@@ -318,22 +334,24 @@ def test_a_paused_run_takes_a_lower_floor_unless_its_masks_rest_on_it(images, tm
 @pytest.mark.parametrize(
     ("rounds", "sites", "changes", "counts"),
     [
-        (NEW, 1, {}, (1, 1, 1)),
-        (NEW, 2, {}, (2, 1, 1)),
-        (NEW, 3, {}, (3, 2, 2)),
-        (NEW, 10, {}, (10, 8, 5)),
-        (NEW, 3, {"method": "fedclip"}, (3, 2, 2)),
-        (NEW, 3, {"method": "fedclip", "aggregator": "median"}, (3, 3, 3)),
-        (NEW, 3, {"secure_aggregation": True}, (3, 3, 3)),
-        (NEW, 3, {"privacy": {"epsilon": 3, "unit": "image"}}, (3, 3, 2)),
-        (NEW | {"in_flight": 3, "quorum": 2, "floor": 3}, 3, {}, (3, 3, 3)),
-        (NEW | {"floor": 1}, 3, {}, (3, 2, 1)),
-        (NEW, 5, {"method": "fedclip", "secure_aggregation": True}, (5, 4, 4)),
-        (NEW, 10, {"method": "fedclip", "secure_aggregation": True}, (10, 8, 4)),
-        (OLD, 3, {}, (3, 3, 2)),
-        (OLD, 3, {"method": "fedclip"}, (8, 6, 2)),
-        (OLD, 4, {"method": "fedclip"}, (8, 6, 4)),
-        (OLD, 3, {"method": "fedclip", "secure_aggregation": True}, (8, 6, 4)),
+        (SETTLING, 1, {}, (1, 1, 1)),
+        (SETTLING, 2, {}, (2, 1, 1)),
+        (SETTLING, 3, {}, (3, 2, 2)),
+        (SETTLING, 10, {}, (10, 8, 5)),
+        (WAITING, 3, {"method": "fedclip"}, (3, 2, 2)),
+        (WAITING, 3, {"method": "fedclip", "aggregator": "median"}, (3, 3, 3)),
+        (SETTLING, 3, {"secure_aggregation": True}, (3, 3, 3)),
+        (WAITING, 3, {"privacy": {"epsilon": 3, "unit": "image"}}, (3, 3, 2)),
+        (SETTLING | {"floor": 3}, 3, {}, (3, 3, 3)),
+        (SETTLING | {"floor": 1}, 3, {}, (3, 2, 1)),
+        (WAITING, 5, {"method": "fedclip", "secure_aggregation": True}, (5, 4, 3)),
+        (WAITING, 5, {"method": "fedclip", "secure_aggregation": {"running_sum": False}}, (5, 4, 4)),
+        (WAITING, 10, {"method": "fedclip", "secure_aggregation": True}, (10, 8, 5)),
+        (WAITING, 10, {"method": "fedclip", "secure_aggregation": {"running_sum": False}}, (10, 8, 4)),
+        (BY_DEADLINE, 3, {}, (3, 2, 2)),
+        (BY_DEADLINE, 3, {"method": "fedclip"}, (3, 2, 2)),
+        (BY_DEADLINE, 4, {"method": "fedclip"}, (4, 3, 2)),
+        (BY_DEADLINE, 3, {"method": "fedclip", "secure_aggregation": True}, (3, 3, 3)),
     ],
 )
 def test_the_counts_follow_the_sites(rounds, sites, changes, counts):
@@ -345,10 +363,11 @@ def test_the_counts_follow_the_sites(rounds, sites, changes, counts):
     ("changes", "quorum"), [({}, 2), ({"privacy": {"epsilon": 3}}, 3), ({"secure_aggregation": True}, 3)]
 )
 def test_a_protected_simulation_keeps_the_quorum_of_all_three_owners(changes, quorum):
-    rounds = NEW | {"in_flight": 3, "quorum": 2, "floor": 2}
-    assert joint(rounds, sites=None, data="shapes", method="fedclip", **changes).rounds.quorum == quorum
+    data = {"name": "shapes", "partition": {"name": "iid", "params": {"clients": 3}}}
+    assert joint(WAITING, sites=None, data=data, method="fedclip", **changes).rounds.quorum == quorum
 
 
-def test_a_stored_run_keeps_the_floor_that_it_began_with():
-    stored = Experiment.model_validate_json(canonical(joint(OLD | {"floor": 4}, method="fedclip")))
-    assert canonical(joint(OLD, method="fedclip").continuing(stored)) == canonical(stored)
+def test_a_migrated_run_keeps_the_floor_that_it_began_with():
+    values = {"defaults": "0.4", "name": "r", "sites": SITES, "model": BACKBONE, "method": "fedclip"}
+    stored = Experiment.model_validate(experiments.stored(values | {"rounds": {"versions": 6, "floor": 4}}))
+    assert canonical(joint({"versions": 6}, method="fedclip").continuing(stored).rounds) == canonical(stored.rounds)
