@@ -8,6 +8,7 @@ import pytest
 from quorate.api.functions import read
 from quorate.infra import plugins
 from quorate.infra.state_store.state import FileState
+from quorate.orchestrator.engine.core.site_status import RETURN_S
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import canonical
@@ -63,7 +64,8 @@ def test_a_run_ends_with_the_first_small_change_and_has_the_result_of_so_many_ve
     *before, last = (e.facts["change"] for e in events(healthy.events, "closed"))
     assert (healthy.report.status, healthy.report.reason) == ("finished", Stop.SETTLED.words())
     assert last < SETTLING["tolerance"] <= min(before) and 3 < healthy.report.version < 10
-    planned = Federation(tmp_path, images).run(joint({"versions": healthy.report.version})).report
+    every_version = {"versions": healthy.report.version, "tolerance": None}
+    planned = Federation(tmp_path, images).run(joint(WAITING | every_version)).report
     assert planned.benefit and planned.reliability
     for part in ("adapter_sha256", "accuracy", "benefit", "reliability"):
         assert getattr(healthy.report, part) == getattr(planned, part)
@@ -112,7 +114,8 @@ def test_the_report_counts_all_bytes_of_large_masked_sums(images, tmp_path):
 
 
 def test_sites_that_answer_within_the_grace_period_give_the_same_bytes(images, tmp_path, healthy):
-    outcome = Federation(tmp_path, images, seconds={"east": 0.9, "south": 0.2}).run(joint())
+    """The quorum takes 0.5 s, so the grace period ends after 0.1 s more than twice that."""
+    outcome = Federation(tmp_path, images, seconds={"east": 0.9, "south": 0.5}).run(joint())
     assert outcome.report.adapter_sha256 == healthy.report.adapter_sha256
 
 
@@ -165,7 +168,8 @@ def test_a_site_that_keeps_failing_or_never_approves_does_not_hold_the_run(
 def test_a_slower_site_counts_again_after_several_failures(images, tmp_path, failure):
     speeds = {"east": 8, "north": 8, "south": 12}
     sites = Federation(tmp_path, images, [Trouble("south", "train", 1, 25, failure)], seconds=speeds)
-    assert counted(sites.run(joint(WAITING | {"versions": 8}, method="fedclip")), "south") == 6
+    synchronous = joint(WAITING | {"versions": 8, "keep_latest": False}, method="fedclip")
+    assert counted(sites.run(synchronous), "south") == 6
 
 
 @pytest.mark.slow
@@ -235,7 +239,8 @@ def test_an_offline_site_costs_about_one_deadline(images, tmp_path, healthy, *, 
     dead = Trouble("east", kind, {"train": 1, "evaluate": last}.get(kind, 0), inf)
     outcome = Federation(tmp_path, images, [dead]).run(joint(rounds, method=method))
     assert outcome.report.status == "finished" and scored(outcome) == {"north", "south"}
-    assert outcome.report.virtual_seconds <= DEADLINE_S + 2 and not events(outcome.events, "paused")
+    kept_s = RETURN_S if waits and kind == "init" else 2  # the start gives it a deadline, then the rounds expect it
+    assert outcome.report.virtual_seconds <= DEADLINE_S + kept_s and not events(outcome.events, "paused")
 
 
 def at_sites(name):
@@ -265,7 +270,7 @@ def test_a_site_that_returns_after_the_end_gets_the_settled_model(images, tmp_pa
     away = Trouble("south", "train", 1)
     sites = Federation(tmp_path, images, [away])
     report = sites.run(joint()).report
-    assert (report.reason, report.virtual_seconds) == (Stop.SETTLED.words(), DEADLINE_S)
+    assert (report.reason, report.virtual_seconds) == (Stop.SETTLED.words(), RETURN_S)
     morning = sites.runtime()
     morning.bus.clock.wait(away.until)
     morning.stream.read("r", "0", away.until)
@@ -288,7 +293,8 @@ def test_after_an_outage_of_all_sites_only_the_dead_one_is_given_up(images, tmp_
 
 @pytest.mark.slow
 def test_a_chosen_start_s_also_holds_for_offline_sites(images, tmp_path):
-    outcome = Federation(tmp_path, images, [Trouble("south", "describe", 0, 700)]).run(joint(BY_DEADLINE, start_s=900))
+    needs_all = joint(BY_DEADLINE | {"quorum": 3}, start_s=900)
+    outcome = Federation(tmp_path, images, [Trouble("south", "describe", 0, 700)]).run(needs_all)
     assert outcome.commit.began == 700
 
 
@@ -368,6 +374,6 @@ def test_a_protected_simulation_keeps_the_quorum_of_all_three_owners(changes, qu
 
 
 def test_a_migrated_run_keeps_the_floor_that_it_began_with():
-    values = {"defaults": "0.4", "name": "r", "sites": SITES, "model": BACKBONE, "method": "fedclip"}
+    values = {"defaults": "0.4", "name": "r", "sites": SITES, "model": BACKBONE, "method": {"name": "fedclip"}}
     stored = Experiment.model_validate(experiments.stored(values | {"rounds": {"versions": 6, "floor": 4}}))
     assert canonical(joint({"versions": 6}, method="fedclip").continuing(stored).rounds) == canonical(stored.rounds)
