@@ -81,8 +81,8 @@ quorate run images.yaml --name with-gda --set method=gda
 quorate compare first with-gda
 ```
 
-Each method brings its [best settings](reference/experiment.md#defaults). Quorate warns if you change a parameter that
-has no effect, unless that depends on your data, as with a `batch` above every owner's number of images.
+Each method brings its [best settings](reference/experiment.md#defaults). Quorate tells you if a parameter has no
+effect, unless that depends on your data, as with a `batch` above every owner's number of images.
 
 ## Where to start
 
