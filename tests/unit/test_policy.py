@@ -29,6 +29,8 @@ from tests.support.worker_bench import Bench
 KEY = "ab" * 32
 ENROLLED = {"public_key": KEY, "tokens": {"north": "cd" * 32}}
 MASKED = {"secure_aggregation": True}
+INNER_BLOCKS = {"method": {"name": "logistic"}, "model": {"inner_blocks": True}}
+THREE = {"sites": ("north", "south", "west")}
 OTHER_BACKBONE = {"name": "fedmd", "params": {"adapters": {"all": {"backbone": "small"}}}}
 
 
@@ -53,7 +55,11 @@ def task_of(bench: Bench, kind: Any) -> Any:
         ({"policy": {"backbones": ["google/siglip"]}}, {}, "(it allows google/siglip)"),
         ({"policy": {"backbones": [TOY]}}, {"method": OTHER_BACKBONE}, "does not allow backbone 'small'"),
         ({"policy": {"masks": True}}, {}, "sends only masked updates"),
-        ({"policy": {"inner_blocks": False}}, {"model": {"inner_blocks": True}}, "does not allow inner blocks"),
+        (
+            {"policy": {"inner_blocks": False}},
+            INNER_BLOCKS,
+            "does not allow inner blocks",
+        ),
         ({"policy": {"epsilon": 8}}, {}, "requires differential privacy per image"),
         ({"policy": {"epsilon": 8}}, {"privacy": {"epsilon": 1}}, "requires differential privacy per image"),
         ({"policy": {"epsilon": 8, "unit": "group"}}, per_image(1), "requires differential privacy per group"),
@@ -63,7 +69,7 @@ def task_of(bench: Bench, kind: Any) -> Any:
         ({"policy": {"per_class": False}}, {"evaluate": {"score": "f1"}}, "leave out evaluate.score"),
         ({"policy": {"approve": True}}, {}, "has not approved experiment"),
         ({"key_holder": ENROLLED}, {}, "sends only masked updates"),
-        ({"key_holder": ENROLLED}, MASKED | {"rounds": {"floor": 2}}, "sums of 3 or more"),
+        ({"key_holder": ENROLLED}, MASKED | THREE | {"rounds": {"floor": 2}}, "sums of 3 or more"),
     ],
 )
 def test_every_kind_of_task_is_refused_before_a_backbone_is_loaded(tmp_path, monkeypatch, keys, changes, reason):
@@ -86,7 +92,8 @@ def test_a_setting_that_changes_between_tasks_is_checked_again(tmp_path):
 
 
 def test_a_site_never_refines_a_model_because_that_reads_any_folder(tmp_path):
-    bench = bench_of(tmp_path, {}, public={"name": "folder", "params": {"root": str(tmp_path / "images")}})
+    public = {"name": "folder", "params": {"root": str(tmp_path / "images")}}
+    bench = bench_of(tmp_path, {}, method={"name": "feddf"}, public=public)
     assert bench.fail(task_of(bench, "merge")).refused
 
 
@@ -94,7 +101,7 @@ def test_a_site_never_refines_a_model_because_that_reads_any_folder(tmp_path):
     ("key", "tokens", "reason"), [("ef" * 32, {"north": KEY}, "another key holder"), (KEY, {}, "no token for north")]
 )
 def test_an_enrolled_site_does_not_describe_its_data_to_a_run_that_it_cannot_train_for(tmp_path, key, tokens, reason):
-    bench = bench_of(tmp_path, {"key_holder": ENROLLED | {"tokens": tokens}}, **MASKED)
+    bench = bench_of(tmp_path, {"key_holder": ENROLLED | {"tokens": tokens}}, **MASKED, **THREE)
     failed = bench.fail(task_of(bench, "describe").model_copy(update={"protection": Protection(public_key=key)}))
     assert failed.refused and reason in failed.message and not list(bench.office.blobs.keys("t-"))
 
@@ -163,11 +170,11 @@ def test_a_run_is_charged_once_and_another_experiment_of_its_name_again(tmp_path
     task = task_of(Bench(tmp_path, site=site), "train")
     admitted(site, task, "never trains", **per_image(0.3))
     for changes in ({}, {}, {"rounds": {"versions": 99}}, {"seed": 1}):
-        admitted(site, task, "first", **per_image(0.1), **changes).upload("key", UPDATE)
+        admitted(site, task, "first", **per_image(0.1, participations=20), **changes).upload("key", UPDATE)
     with pytest.raises(Refused, match=r"epsilon 0\.1 of 0\.3 left, and the run needs 0\.2"):
         admitted(site, task, "second", **per_image(0.2))
     admitted(site, task, "second", **per_image(0.1)).upload("key", UPDATE)
-    admitted(site, task, "first", **per_image(0.1)).upload("key", UPDATE)
+    admitted(site, task, "first", **per_image(0.1, participations=20)).upload("key", UPDATE)
     assert "with privacy: 0.3 of 0.3" in command("ledger", "--data", str(tmp_path / "site.yaml")).stdout
 
 
@@ -280,7 +287,7 @@ def test_a_run_waits_for_the_approval_and_then_ends_with_the_site(tmp_path, monk
 def test_only_the_schedule_may_change_without_a_new_approval():
     first = experiment_hash(experiment())
     assert first == experiment_hash(
-        experiment(sites=("a", "b"), start_s=5, pause_s=9, rounds={"versions": 9, "floor": 5})
+        experiment(sites=tuple("abcde"), start_s=5, pause_s=9, rounds={"versions": 9, "floor": 5})
     )
     for change in (MASKED, {"seed": 1}, {"method": {"name": "fedclip", "params": {"lr": 1}}}):
         assert experiment_hash(experiment(**change)) != first
@@ -288,7 +295,9 @@ def test_only_the_schedule_may_change_without_a_new_approval():
 
 def test_the_text_of_an_experiment_cannot_steer_the_owner_s_terminal(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    bench = bench_of(tmp_path, {"policy": {"approve": True}}, method={"name": "[red]\x1b[2J\nx"})
+    bench = bench_of(tmp_path, {"policy": {"approve": True}})
+    bench.office.asked = bench.office.asked.model_copy(update={"method": Choice(name="[red]\x1b[2J\nx")})
+    bench.office.agree(("amber", "blue", "green"), "f")
     bench.fail(task_of(bench, "describe"))
     short = experiment_hash(bench.office.asked)[:12]
     for words in (["approve"], ["approve", short, "--yes"], ["ledger"]):

@@ -185,8 +185,7 @@ def test_a_long_trace_may_be_json_as_well_as_a_table(tmp_path: Path) -> None:
 def test_a_trace_lies_relative_to_the_experiment_and_has_to_be_there(tmp_path: Path) -> None:
     text = "name: x\nmethod: {name: fedclip}\nsites: [a]\nsimulate: {latency: {name: trace, params: {file: t.yaml}}}\n"
     (tmp_path / "x.yaml").write_text(text)
-    asked = read_experiment(tmp_path / "x.yaml")
     with pytest.raises(ConfigError, match=r"cannot read .*t\.yaml: No such file"):
-        plan(asked)
+        read_experiment(tmp_path / "x.yaml")
     (tmp_path / "t.yaml").write_text("a: 3\n")
-    assert plan(asked).latency.seconds("a", 0, Random(0), Random(0)) == 3
+    assert plan(read_experiment(tmp_path / "x.yaml")).latency.seconds("a", 0, Random(0), Random(0)) == 3

@@ -59,7 +59,8 @@ def test_clients_share_a_task_within_their_site(most: int, shared: list[tuple[st
 def test_only_the_wait_for_simulated_dropouts_is_scaled(
     dropout: float, accepted: int, virtual: bool, deadline_s: float
 ) -> None:
-    planned = plan(experiment(rounds={"floor": 4, "deadline_s": 60}, simulate={"dropout": dropout, "time_scale": 0.2}))
+    rule = {"in_flight": 8, "floor": 4, "deadline_s": 60}
+    planned = plan(experiment(rounds=rule, simulate={"dropout": dropout, "time_scale": 0.2}))
     state = loaded(planned.experiment, commit())
     state.rules = replace(state.rules, simulation=Simulator.of(planned, virtual=virtual))
     ask(state, *training.training_tasks(state, PICKED, now=0.0))

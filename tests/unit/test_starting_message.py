@@ -48,13 +48,13 @@ def test_a_name_in_the_place_of_a_file_gets_the_file_that_is_meant(tmp_path: Pat
     ("document", "overrides", "said"),
     [
         ({"method": "fedavg", "model": {"backbone": {"name": "open_clip"}}}, (), " fedavg on open_clip"),
-        ({"method": {"name": "fedavg"}}, ("rounds.versions=5",), " fedavg on tiny"),
+        ({"method": {"name": "fedavg"}}, ("rounds.versions=5",), " fedavg"),
         ({"method": {"name": "fedavg"}}, ("model.backbone.name=open_clip",), ""),
         ({"method": ["odd"], "model": "odd"}, (), ""),
         ({"data": {}}, (), ""),
         ({"method": "fedavg", "model": "mine"}, (), " fedavg on mine"),
-        ({"method": "fedavg", "sites": ["clinic", "archive"]}, (), " fedavg on tiny with the sites clinic, archive"),
-        ({"method": "fedavg", "sites": "clinic"}, (), " fedavg on tiny with the sites clinic"),
+        ({"method": "fedavg", "sites": ["clinic", "archive"]}, (), " fedavg with the sites clinic, archive"),
+        ({"method": "fedavg", "sites": "clinic"}, (), " fedavg with the sites clinic"),
     ],
 )
 def test_the_starting_message_names_method_backbone_and_sites_unless_an_override_changes_them(

@@ -91,8 +91,8 @@ def test_the_gates_of_two_clients_are_worth_a_gpu() -> None:
     assert 2 * 4 * 2 * (512 * 512 + 512) >= WORTHWHILE > 4 * 2 * (512 * 512 + 512)
 
 
-def test_an_experiment_says_nothing_of_the_device_by_default() -> None:
-    assert b"device" not in canonical(experiment()) and b'"device":"cuda"' in canonical(experiment(device="cuda"))
+def test_an_experiment_stores_its_device() -> None:
+    assert b'"device":"auto"' in canonical(experiment()) and b'"device":"cuda"' in canonical(experiment(device="cuda"))
     assert Experiment.model_validate_json(canonical(experiment(device="cuda"))).device == "cuda"
 
 

@@ -11,7 +11,7 @@ from quorate.schemas.disclosure import in_words
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent
+from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent, unit_word
 from quorate.schemas.report import Report
 from quorate.use.export._markdown import text
 
@@ -78,8 +78,9 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
     if experiment.get("privacy") and experiment.get("start_from"):
         yield EARLIER_MODEL
     if started.site and experiment.get("privacy") and not facts.client:
-        privacy = {"unit": "owner"} | experiment["privacy"]  # a stored experiment leaves out `unit: client`
-        budget = "per {unit}: epsilon {epsilon:g} at delta {delta:g}".format(**privacy)
+        privacy = experiment["privacy"]
+        unit = unit_word(privacy.get("unit", "client"))
+        budget = f"per {unit}: epsilon {privacy['epsilon']:g} at delta {privacy['delta']:g}"
         yield (
             f"The run has a budget of differential privacy {budget}. This covers the tensors. The coordinator's "
             "export has the details."
