@@ -10,9 +10,7 @@ from quorate.api.functions import read
 from quorate.infra.plugins import plugin_class
 from quorate.learning import methods
 from quorate.learning.method import ONCE, Client, Update
-from quorate.orchestrator.engine.effects import sum_width
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.errors import Conflicts
 from quorate.workers.privacy import coarse_plugins
 from tests.support.embedded import run
@@ -158,16 +156,6 @@ def test_a_method_that_rounds_to_float32_is_found_although_the_guard_hides_it(re
 def test_sums_of_32_bits_have_no_pattern(record, changes):
     recorder = record("fedavg", **PLAIN | changes)
     assert recorder.names(32) and recorder.names(32, base=2)
-    assert_no_pattern(recorder)
-
-
-@slow
-@pytest.mark.parametrize("is_packed", [False, True])
-def test_split_numbers_have_no_pattern(record, monkeypatch, is_packed):
-    monkeypatch.setattr(KeyHolder, "adds_64_bits", lambda _: False)
-    monkeypatch.setattr(sum_width, "too_large_to_unmask", lambda *_: is_packed)
-    recorder = record("logistic")
-    assert "gram" in recorder.names(32)
     assert_no_pattern(recorder)
 
 

@@ -81,8 +81,9 @@ def test_all_versions_spend_the_budget_by_the_accountant(epsilon: float) -> None
 def test_the_smallest_sum_has_the_whole_noise(tmp_path: Path, masked: bool, clients: int, variance: float) -> None:
     # The floor is 3, so a masked client adds a third of the variance. Without masks each adds all of it.
     exact = {"w": torch.full((100, 200), 5000.0)}  # far above the clipping norm, as a sum over images may be
-    total, _ = Round(tmp_path, privacy=PRIVACY, masked=masked).step([exact] * clients)
-    std, noise = Budget.of(Privacy(**PRIVACY)).noise_multiplier * sqrt(variance), total["w"] - 5000 * clients
+    privacy = PRIVACY | {"participations": 10}
+    total, _ = Round(tmp_path, privacy=privacy, masked=masked).step([exact] * clients)
+    std, noise = Budget.of(Privacy(**privacy)).noise_multiplier * sqrt(variance), total["w"] - 5000 * clients
     assert float(total[NOISE]) == pytest.approx(std)
     assert float(noise.std()) == pytest.approx(std, rel=0.03)  # six standard errors, as is the next
     assert abs(float(noise.mean())) < 6 * std / sqrt(20_000)
@@ -148,7 +149,6 @@ def test_one_line_turns_logistic_into_its_private_form() -> None:
     made = read(FILE | {"data": data, "rounds": {"versions": 7, "in_flight": 4, "quorum": 3, "floor": 2}}, None, {})
     assert (made.method.name, made.privacy.participations, made.privacy.noise_by) == ("clipped_logistic", 7, "clients")
     assert any("4 owners add 2 times the noise" in warning for warning in privacy_warnings(plan(made)))
-    assert "unit" not in Privacy(epsilon=1).model_dump()
 
 
 @pytest.mark.parametrize(

@@ -52,7 +52,7 @@ def write_table(policy="{}", **columns):
 
 
 def test_check_and_approve_say_it():
-    for told in (words("check", "site.yaml"), approval(method={"name": "logistic"})):
+    for told in (words("check", "site.yaml"), approval(method={"name": "logistic"}, use_all_labels=False)):
         assert [truth for truth in TRUTHS if truth not in told] == []
         assert re.search(r"whether (an image|it) was trained on", told)
 
@@ -120,11 +120,11 @@ def test_the_first_screen_for_captions_says_what_to_remove_and_names_no_class(ca
 
 def test_a_site_learns_what_folds_show_and_how_to_refuse_them(tmp_path):
     logistic, page = {"method": {"name": "logistic"}}, " ".join(PAGE.read_text().split())
-    for told in (words("check", "site.yaml"), approval(**logistic, use_all_labels=True)):
+    for told in (words("check", "site.yaml"), approval(**logistic)):
         assert "the test images enter the sums too" in told and "cross_validation: false" in told
     assert "this site has 30 training images" in told
     assert "a model chose for labelling" in words("check", "site.yaml", "--verbose")
-    assert "test images enter" not in approval(**logistic)
+    assert "test images enter" not in approval(**logistic, use_all_labels=False)
     assert f"from {_exposure.LABELS_READ[5000]} % to {_exposure.LABELS_READ_FROM_FOLDS} % at 5,000 images" in page
     site_in(tmp_path, policy={"cross_validation": False})
     told = words("check", "site.yaml")

@@ -14,7 +14,7 @@ from quorate.schemas.experiment import Data, SiteData
 from quorate.schemas.messages import BlobRef, ClientResult, Task
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
-from tests.support.toys import experiment, paint
+from tests.support.toys import paint, written
 from tests.support.worker_bench import Bench
 
 SPY = "imported_by_mistake"
@@ -60,7 +60,7 @@ def test_a_site_refuses_code_that_its_file_does_not_list(tmp_path: Path, spy: Pa
     honest = Bench(tmp_path, site=_site(tmp_path))
     model = honest.model()
     changes = json.loads(json.dumps(LOADED_AT_A_WORKER[part]).replace(FOREIGN["name"], name))
-    honest.office.asked = experiment(**changes)
+    honest.office.asked = written(**changes)
     honest.office.agree(("amber", "blue", "green"), honest_print(honest))
     failed = honest.fail(honest.office.task("train", "t", ["north"], model=model, own=True))
     assert failed.code == "client" and f"{name!r} may not be loaded here" in failed.message
@@ -71,7 +71,7 @@ def test_a_site_refuses_code_that_its_file_does_not_list(tmp_path: Path, spy: Pa
 def test_what_a_site_has_no_use_for_it_does_not_import(tmp_path: Path, spy: Path, part: str) -> None:
     bench = Bench(tmp_path, site=_site(tmp_path))
     model = bench.model()
-    bench.office.asked = experiment(**NEVER_LOADED_AT_A_WORKER[part])
+    bench.office.asked = written(**NEVER_LOADED_AT_A_WORKER[part])
     bench.office.agree(("amber", "blue", "green"), honest_print(bench))
     for task in (bench.office.task("describe", "d"), bench.office.task("train", "t", ["north"], model=model, own=True)):
         bench.do(task)
@@ -88,7 +88,7 @@ def test_os_system_is_no_plugin_in_the_pool_either(tmp_path: Path, part: str) ->
     changes = json.loads(json.dumps(LOADED_AT_A_WORKER[part]).replace(FOREIGN["name"], "os:system"))
     bench = Bench(tmp_path)
     model = bench.model()
-    bench.office.asked = experiment(tmp_path / "images", **changes)
+    bench.office.asked = written(tmp_path / "images", **changes)
     bench.office.agree(("amber", "blue", "green"), honest_print(bench))
     failed = bench.fail(bench.office.task("train", "t", ["flat-0"], model=model))
     assert failed.code == "client" and "'os:system' is not a plugin" in failed.message
