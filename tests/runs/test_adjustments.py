@@ -1,4 +1,4 @@
-"""The commands say how a run differs from its file, and refuse one that cannot work before it costs anything."""
+"""The commands refuse a value that a run cannot use, and a run that cannot work, before it costs anything."""
 
 import shutil
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from quorate.api import functions, training
+from quorate.api import functions
 from quorate.orchestrator.service.spool import Service, Spool
 from quorate.schemas.errors import ConfigError
 from tests.support.command_line import file, images, quorate
@@ -25,7 +25,6 @@ model: {backbone: small}
 sites: [north, south, west]
 method: fedclip
 secure_aggregation: true
-rounds: {versions: 20, min_updates: 10, keep_latest: true, grace_s: 0.1, grace_factor: 1}
 """
 
 
@@ -40,34 +39,28 @@ def sets(*overrides):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", ["check", "run", "submit"])
-def test_a_pipe_and_a_terminal_get_each_value_that_is_not_used(command, quorate, file, tmp_path):
+def test_a_pipe_and_a_terminal_get_each_value_that_cannot_be_used(command, quorate, file, tmp_path):
     words = [command, file.name, *sets(*WITHOUT_EFFECT, "rounds.refill=at_arrival", "evaluate.alone=false")]
     with Spool().as_service(Service(bus="local", max_runs=1)):
         piped, screen = quorate(*words), in_terminal(*words, cwd=tmp_path)
-    assert piped.code == screen.status == 0
-    warnings = [line.partition("warning: ")[2] for line in (piped.out + piped.err).splitlines()]
+    assert piped.code == screen.status == 2
+    refusals = [line.removeprefix("quorate: ") for line in piped.err.splitlines()]
     for override in WITHOUT_EFFECT:
-        (warning,) = (line for line in warnings if line.startswith(override.partition("=")[0]))
-        assert ", because " in warning and warning.endswith(" out)") and warning in screen.words
+        (refusal,) = (line for line in refusals if line.startswith(override.partition("=")[0]))
+        assert ", but " in refusal and refusal in screen.words
 
 
-def test_python_gets_the_same_warning(file, capsys):
-    warning = "rounds.tolerance: 0.1 has no effect, because method fedclip always makes all versions"
-    warning += " (for a new run, leave it out)"
-    assert warning in functions.check(file, rounds={"tolerance": 0.1}).warnings
-    functions.run(file, rounds={"tolerance": 0.1}, verbose=False)
-    assert warning in capsys.readouterr().err
-    with pytest.raises(ConfigError, match="exists with another experiment"):
-        functions.run(file, name="toy", seed=1, rounds={"tolerance": 0.1}, verbose=False)
-    assert warning not in capsys.readouterr().err
+@pytest.mark.parametrize("function", [functions.check, functions.run])
+def test_python_gets_the_same_refusal(function, file):
+    with pytest.raises(ConfigError, match=r"rounds\.tolerance is 0\.1, but method fedclip always makes all versions"):
+        function(file, rounds={"tolerance": 0.1})
 
 
 def test_a_piped_check_says_that_masked_rounds_wait(quorate):
     Path("jan.yaml").write_text(MASKED_SITES)
     said = quorate("check", "jan.yaml").out
     assert said.count("# All three sites wait for the slowest, because in a masked sum of two") == 1
-    assert "# warning: rounds.keep_latest is true, but this run uses false" in said
-    assert yaml.safe_load(said)["rounds"]["keep_latest"] is False
+    assert yaml.safe_load(said)["secure_aggregation"]
 
 
 @pytest.mark.parametrize("command", ["check", "run", "submit"])
@@ -100,18 +93,9 @@ def test_sites_do_no_work_for_a_run_that_cannot_reach_its_floor(changes, reason,
 @pytest.mark.parametrize("rounds", [{}, {"floor": 1}])
 def test_a_run_keeps_its_counts_when_the_data_get_another_owner(file, images, rounds):
     shutil.copytree(images, "mine")
-    changes = {"defaults": "0.29", "data": {"params": {"root": "mine"}, "partition": "by_domain"}, "rounds": rounds}
+    changes = {"data": {"params": {"root": "mine"}, "partition": "by_domain"}, "rounds": rounds}
     experiment = yaml.safe_load(file.read_text()) | changes
     functions.run(experiment, name="a", rounds={"versions": 1}, verbose=False)
     shutil.copytree("mine/striped", "mine/newcomer")
     assert functions.read(experiment, None, {}).rounds.in_flight == 4
     assert functions.run(experiment, name="a", rounds={"versions": 2}, verbose=False).version == 2
-
-
-@pytest.mark.slow
-def test_a_new_file_and_an_older_one_with_the_same_settings_are_one_experiment(images):
-    older, newer = (training.init(images, backbone="tiny", defaults=release) for release in ("0.4", "0.29"))
-    functions.run(older, name="a", rounds={"versions": 1}, verbose=False)
-    functions.run(newer, name="b", seed=1, rounds={"versions": 1}, verbose=False)
-    assert len(functions.compare(["a", "b"]).groups) == 1
-    assert functions.run(newer, name="a", rounds={"versions": 2}, verbose=False).version == 2

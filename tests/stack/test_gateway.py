@@ -66,7 +66,6 @@ rounds: {versions: 2, in_flight: 2, quorum: 2, floor: 2}
 """
 ENDLESS = """
 name: endless
-defaults: "0.38"
 sites: [north, south]
 model: tiny
 method: logistic
@@ -390,7 +389,7 @@ def as_operator(coordinator: Coordinator) -> str:
 
 
 def test_check_names_a_site_with_classes_in_a_run_on_captions(coordinator: Coordinator) -> None:
-    document = "{name: c, sites: [north, absent], objective: captions, method: cca, model: tiny, defaults: '0.38'}"
+    document = "{name: c, sites: [north, absent], objective: captions, method: cca, model: tiny}"
     (coordinator.root / "coordinator/captions.yaml").write_text(document)
     found = coordinator.type("quorate check captions.yaml")
     assert "north cannot take part" in found and "absent cannot" not in found

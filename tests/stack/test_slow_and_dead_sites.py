@@ -128,7 +128,7 @@ def test_with_task_s_a_round_waits_for_a_pool_whose_tasks_outlast_the_deadline(r
     data = {"params": {"root": str(pool.images)}, "partition": {"name": "iid", "params": {"clients": 2}}}
     rounds = {"versions": 1, "min_updates": 1, "deadline_s": 4, "task_s": 200, "retries": 30}
     made = {"name": "long", "data": data, "model": BACKBONE, "method": "tests.stack.plugins:Lengthy"}
-    (tmp_path / "run.yaml").write_text(yaml.safe_dump(made | {"defaults": "0.31", "rounds": rounds}))
+    (tmp_path / "run.yaml").write_text(yaml.safe_dump(made | {"rounds": rounds}))
     try:
         pool.command("worker", "--pool")
         pool.command("run", "run.yaml")

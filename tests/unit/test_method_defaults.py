@@ -1,4 +1,4 @@
-"""With `defaults: "0.29"`, a method brings its best settings, and a written value is used or refused."""
+"""A method brings its best settings, and a written value is used or refused."""
 
 import json
 from functools import cache
@@ -15,7 +15,6 @@ from quorate.orchestrator.experiment.defaults import with_defaults
 from quorate.orchestrator.experiment.loader import plan, resolve_file
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Setting
 from tests.support.experiment_matrix import (
     CHANGES,
     PRIVACY,
@@ -56,8 +55,8 @@ def refusals(*edits, **file):
 
 def test_init_writes_only_what_the_user_decides():
     simulated, at_sites = (yaml.safe_load(new_file(source, "fedclip")) for source in ("data", "3-sites-masked"))
-    assert list(simulated) == ["name", "defaults", "data", "model", "method"]
-    assert list(at_sites) == ["name", "defaults", "sites", "model", "method", "secure_aggregation"]
+    assert list(simulated) == ["name", "data", "model", "method"]
+    assert list(at_sites) == ["name", "sites", "model", "method", "secure_aggregation"]
     assert simulated["method"] == "fedclip" and list(simulated["model"]) == ["backbone"]
 
 
@@ -80,11 +79,9 @@ def test_an_edit_an_override_and_init_give_the_same_run(source, method):
         assert outcome(edited(new_file(source), protection), [f"method={method}"]) == by_init
 
 
-def test_python_gets_the_short_experiment_on_request():
-    e = read(quorate.init("data", defaults="0.29", verbose=False), None, {"method": "fedclip"})
-    assert e.method.params == {"preset": "narrow"} and e.use_all_labels and e.rounds.keep_latest
-    with pytest.raises(ConfigError, match="cannot write the defaults"):
-        quorate.init("data", defaults="0.5")
+def test_python_gets_the_short_experiment():
+    e = read(quorate.init("data", verbose=False), None, {"method": "fedclip"})
+    assert e.method.params["preset"] == "narrow" and e.use_all_labels and e.rounds.keep_latest
 
 
 def assert_used_or_refused(text, changes):
@@ -110,7 +107,7 @@ def assert_used_or_refused(text, changes):
 @pytest.mark.slow
 @pytest.mark.parametrize(("source", "method"), list(product(("data", "5-sites"), ("logistic", "fedclip"))))
 def test_a_value_is_used_or_refused_in_the_file_as_in_an_override_and_when_read_again(source, method):
-    changes, draw = [change for change in CHANGES + MORE_CHANGES if change != "defaults=0.3"], Random(source + method)
+    changes, draw = CHANGES + MORE_CHANGES, Random(source + method)
     half = (source == "data") == (method == "logistic")  # alone, a change still meets each source and each method
     cases = [[change] for change in changes[half::2]] + [draw.sample(changes, 3) for _ in range(60)]
     running = sum(assert_used_or_refused(new_file(source, method), case) for case in cases)
@@ -128,10 +125,7 @@ NO_SUM = "secure_aggregation={running_sum: false}"
         (["codec=int8", "method.params.hidden=4"], "method.params.hidden is 4, but preset narrow needs"),
         (["method=fedavg", "use_all_labels=true"], "use_all_labels is true, but method fedavg cannot cross-validate"),
         (["method=ridge", "model.inner_blocks=true"], "model.inner_blocks is true, but method ridge reads only"),
-        (
-            ["defaults=0.29", "rounds.tolerance=0.1"],
-            "rounds.tolerance is 0.1, but method fedclip always makes all versions",
-        ),
+        (["method=fedavg", "rounds.tolerance=0.1"], "rounds.tolerance is 0.1, but method fedavg always makes all"),
         (["rounds.quorum=2", "rounds.floor=3"], "rounds: floor 3 must not be above quorum 2"),
         (["rounds.floor=4"], "rounds.floor is 4, but the experiment has only 3 owners"),
         (["aggregator=krum"], "aggregator krum needs 5 updates, but the experiment has only 3 owners"),
@@ -208,17 +202,10 @@ def test_inner_blocks_stay_off_only_after_a_method_that_could_have_used_them():
     assert resolved("start_from=runs/gate", method="logistic").experiment.model.inner_blocks
 
 
-def test_workers_get_no_key_that_is_off():
-    experiment = resolved("model.backbone.params.reduced_decoding=false", "use_all_labels=false").experiment
-    sent = canonical(Setting(experiment=experiment)).decode()
-    assert '"defaults":"0.4"' in sent and "reduced_decoding" not in sent and "use_all_labels" not in sent
-
-
 @pytest.mark.parametrize("method", ["fedavg", "licfl", "zoopfl"])
 def test_methods_of_the_family_get_standardised_features_and_most_labels(method):
-    new, old = (resolved(*edits, method=method).experiment for edits in ([], ['defaults="0.32"']))
-    assert (new.model.standardise, new.model.inner_blocks, new.evaluate.test_share) == (True, True, 0.125)
-    assert (old.model.standardise, old.model.inner_blocks, old.evaluate.test_share) == (False, False, None)
+    e = resolved(method=method).experiment
+    assert (e.model.standardise, e.model.inner_blocks, e.evaluate.test_share) == (True, True, 0.125)
 
 
 @pytest.mark.parametrize("edit", ["privacy={epsilon: 3, unit: client}", "codec=cvlc", "aggregator=median"])

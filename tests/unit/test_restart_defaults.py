@@ -1,11 +1,9 @@
-"""`defaults: "0.36"` turn `rounds.restart` on for the runs that need it, and change nothing else."""
-
-import json
+"""`rounds.restart` is on for the runs that need it, and for no others."""
 
 import pytest
 
 from quorate.api.functions import read
-from quorate.orchestrator.experiment.loader import plan, resolve_file
+from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import continues
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
@@ -29,8 +27,8 @@ OTHERS = {
 }
 
 
-def resolved(changes, defaults="0.36", **rounds) -> Experiment:
-    return read(FEDCLIP | changes | {"defaults": defaults, "rounds": changes.get("rounds", {}) | rounds}, "r", {})
+def resolved(changes, **rounds) -> Experiment:
+    return read(FEDCLIP | changes | {"rounds": changes.get("rounds", {}) | rounds}, "r", {})
 
 
 def as_sent(experiment: Experiment) -> bytes:
@@ -39,27 +37,17 @@ def as_sent(experiment: Experiment) -> bytes:
 
 @pytest.mark.parametrize("changes", NEEDING)
 def test_a_method_that_needs_every_owner_in_round_1_gets_a_restart_and_keeps_its_approval(changes):
-    new, old = resolved(changes), resolved(changes, "0.32")
-    assert new.rounds.restart and not old.rounds.restart and b"restart" not in canonical(old)
-    assert as_sent(resolved(changes, restart=False)) == as_sent(old) != as_sent(new)
-    sent = (Setting.model_validate_json(as_sent(experiment)).experiment for experiment in (new, old))
+    on, off = resolved(changes), resolved(changes, restart=False)
+    assert on.rounds.restart and not off.rounds.restart
+    sent = (Setting.model_validate_json(as_sent(experiment)).experiment for experiment in (on, off))
     assert len(set(map(experiment_hash, sent))) == 1
 
 
 @pytest.mark.parametrize(("reason", "changes"), OTHERS.items())
-def test_workers_get_any_other_experiment_as_before_and_the_key_is_refused_there(reason, changes):
-    assert as_sent(resolved(changes)) == as_sent(resolved(changes, "0.32"))
+def test_any_other_run_has_no_restart_and_refuses_the_key(reason, changes):
+    assert not resolved(changes).rounds.restart
     with pytest.raises(ConfigError, match=f"rounds.restart is true, but .*{reason}"):
         resolved(changes, restart=True)
-
-
-def test_older_defaults_take_the_written_key_or_say_why_not(tmp_path):
-    assert resolved({}, "0.32", restart=True).rounds.restart
-    (file := tmp_path / "r.yaml").write_text(
-        json.dumps(FEDCLIP | {"rounds": {"floor": 3, "quorum": 3, "restart": True}})
-    )
-    found = resolve_file(file)
-    assert [one.key for one in found.adjustments] == ["rounds.restart"] and not found.experiment.rounds.restart
 
 
 @pytest.mark.parametrize("restart", [False, True])

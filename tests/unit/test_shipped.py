@@ -32,12 +32,9 @@ def test_none_takes_the_place_of_a_file_of_the_user() -> None:
     assert shipped("lora") is shipped("experiments/demo.yaml") is None
 
 
-def test_the_list_explains_the_current_ones_and_names_the_older_ones() -> None:
-    current, older, _ = as_text().split("\n\n")
-    explained = [line.split()[0] for line in current.splitlines()]
-    named = older.partition(": ")[2].split(", ")
-    assert "starter" in explained and "lora" in named
-    assert sorted(explained + named) == list(shipped_files())
+def test_the_list_explains_each() -> None:
+    lines = [line.split(maxsplit=1) for line in as_text().split("\n\n")[0].splitlines()]
+    assert [name for name, _explanation in lines] == list(shipped_files())
 
 
 def test_a_misspelt_name_gets_the_right_one() -> None:

@@ -107,7 +107,12 @@ def test_an_owner_is_required_once_the_others_have_converged_unless_it_is_offlin
 
 
 @pytest.mark.parametrize(
-    ("changes", "reasons"), [({}, {}), (LOGISTIC, {}), ({"defaults": "0.29"}, {"late": Reason.NEW_SITE})]
+    ("changes", "reasons"),
+    [
+        ({}, {}),
+        (LOGISTIC, {}),
+        ({"rounds": {"restart": False, "keep_latest": True, "min_updates": 0}}, {"late": Reason.NEW_SITE}),
+    ],
 )
 def test_a_joining_site_is_required_only_in_a_run_that_cannot_hold_for_it(changes, reasons):
     state = round_without_west(changes)

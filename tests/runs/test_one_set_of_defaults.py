@@ -1,0 +1,102 @@
+"""Every experiment gets the same defaults, is resolved once, and reaches the store and the workers complete."""
+
+import json
+from pathlib import Path
+
+import pytest
+import yaml
+from pydantic import BaseModel
+
+import quorate
+from quorate.api.functions import read, resolved
+from quorate.data.class_names import PUBLISHED
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.orchestrator.experiment.shipped import shipped_files
+from quorate.orchestrator.storage import keys
+from quorate.schemas.experiment import Experiment
+from tests.support.hospitals import BACKBONE, SITES, Federation, painted
+from tests.support.layouts import photos
+from tests.support.toys import paint
+
+DATA = {"params": {"root": "images"}, "partition": "by_domain"}
+SHORT = {"name": "short", "data": DATA, "method": "logistic"}
+PAPERS = ("pacs", "pacs_folder", "vlcs", "office_home", "domainnet")
+
+
+@pytest.fixture(autouse=True)
+def own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.mark.parametrize("method", ["fedclip", "logistic"])
+def test_the_key_defaults_changes_no_model(method):
+    paint(Path("images"), per_class=5)
+
+    def digest(name, **more):
+        Path("short.yaml").write_text(yaml.safe_dump(SHORT | {"model": BACKBONE, "method": method} | more))
+        return quorate.run("short.yaml", name=name, verbose=False).report.adapter_sha256
+
+    assert digest("plain") == digest("last", defaults="0.39") == digest("older", defaults="0.4")
+
+
+@pytest.mark.parametrize(("value", "count"), [("0.39", 0), (0.39, 0), ("0.3", 1), (0.4, 1), ("0.38", 1), ("next", 1)])
+def test_any_value_of_defaults_but_the_last_gets_one_line(value, count):
+    notes = resolved("starter", None, {"defaults": value}).notes
+    assert len(notes) == count and all("no longer applies" in note and "\n" not in note for note in notes)
+
+
+def test_a_file_without_a_backbone_gets_the_one_that_init_chooses():
+    photos("images/{owner}/{label}/{i}.png", owner=SITES, label=("benign", "malignant"))
+    found, by_init = resolved(SHORT, None, {}), read(quorate.init("images", verbose=False), None, {})
+    assert found.experiment.model == by_init.model
+    assert [note for note in found.notes if PUBLISHED in note]
+
+
+def test_icons_get_the_bundled_backbone_and_sites_the_published_one():
+    assert read(SHORT | {"data": "icons"}, None, {}).model.backbone.name == "small"
+    assert read({"sites": SITES, "method": "logistic"}, None, {}).model.backbone.params["repo"] == PUBLISHED
+
+
+def test_a_file_without_a_backbone_takes_that_of_the_model_that_it_starts_from():
+    paint(Path("images"), per_class=5)
+    quorate.run(SHORT, model=BACKBONE, rounds={"versions": 1}, verbose=False)
+    assert read(SHORT, None, {"start_from": "runs/short"}).model.backbone.name == BACKBONE
+
+
+@pytest.mark.parametrize("name", shipped_files())
+def test_a_shipped_experiment_names_its_backbone_and_no_defaults(name):
+    written = yaml.safe_load(shipped_files()[name].read_text())
+    assert "model" in written and "defaults" not in written
+
+
+@pytest.mark.parametrize("name", PAPERS)
+def test_an_experiment_of_the_paper_keeps_its_settings(name):
+    e = read(name, None, {})
+    backbone, rounds = e.model.backbone.params, e.rounds
+    assert (backbone["precision"], backbone["reduced_decoding"]) == ("fp32", False)
+    assert e.method.params == {"preset": "paper"}
+    assert not (e.use_all_labels or e.model.inner_blocks or e.model.standardise or e.model.zero_shot_for_visitors)
+    assert not (rounds.keep_latest or rounds.min_updates or rounds.max_staleness or rounds.tolerance)
+
+
+def left_out(model: BaseModel, values: dict) -> set[str]:
+    """The keys of a model and of its sections that these values lack."""
+    lacking = type(model).model_fields.keys() - values.keys()
+    for key, section in model:
+        if isinstance(section, BaseModel) and key in values:
+            lacking |= {f"{key}.{inner}" for inner in left_out(section, values[key])}
+    return lacking
+
+
+@pytest.mark.parametrize("masks", [None, True])
+def test_the_store_and_the_workers_get_every_key_of_the_resolved_experiment(masks, tmp_path):
+    document = {"sites": SITES, "model": BACKBONE, "method": "fedclip", "secure_aggregation": masks}
+    asked = read(document, "r", {"rounds": {"versions": 1}})
+    sites = Federation(tmp_path, painted(tmp_path / "images"))
+    sites.run(asked)
+    blobs = FileBlobs(tmp_path / "blobs")
+    stored = json.loads(blobs.get(keys.experiment("r")))
+    assert Experiment.from_stored(stored).model_dump() == asked.model_dump()
+    assert left_out(asked, stored) <= {"legacy"}
+    settings = [json.loads(blobs.get(task.setting.key)) for task in sites.sent]
+    assert settings and all(setting["experiment"] == stored for setting in settings)
