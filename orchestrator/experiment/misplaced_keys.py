@@ -22,7 +22,7 @@ WITH_STEPS = "fedavg"
 def refuse_misplaced(document: Document) -> None:
     """Raise ConfigError if a change has an unknown key that a section or the method knows."""
     for key in document.changed():
-        if "." not in key and key not in Experiment.model_fields:
+        if key in document.values and key not in Experiment.model_fields:
             hint = _cure(OTHER_NAMES.get(key, key), document.values[key], document.values)
             if hint:
                 raise ConfigError(f"{document.place((key,))}: unknown key {key!r}", hint=hint)

@@ -70,7 +70,8 @@ def test_all_conflicts_come_at_once_and_no_fallback_is_announced(command, quorat
         said = quorate(command, file.name, *conflicts, *sets("method.params.preset=narrow"))
     lines = [line for line in said.err.splitlines() if not line.startswith("starting")]
     assert (said.code, said.out) == (2, "")
-    for line, cause in zip(lines, ("evaluate.thresholds", "use logistic", "oort", "evaluate.patience"), strict=True):
+    causes = ("evaluate.thresholds", "preset is narrow", "use logistic", "oort", "evaluate.patience")
+    for line, cause in zip(lines, causes, strict=True):
         assert line.startswith("quorate: ") and cause in line
 
 

@@ -34,7 +34,7 @@ def test_the_key_defaults_changes_no_model(method):
 
     def digest(name, **more):
         Path("short.yaml").write_text(yaml.safe_dump(SHORT | {"model": BACKBONE, "method": method} | more))
-        return quorate.run("short.yaml", name=name, verbose=False).report.adapter_sha256
+        return quorate.run("short.yaml", name=name, verbose=False).details.adapter_sha256
 
     assert digest("plain") == digest("last", defaults="0.39") == digest("older", defaults="0.4")
 
@@ -54,7 +54,8 @@ def test_a_file_without_a_backbone_gets_the_one_that_init_chooses():
 
 def test_icons_get_the_bundled_backbone_and_sites_the_published_one():
     assert read(SHORT | {"data": "icons"}, None, {}).model.backbone.name == "small"
-    assert read({"sites": SITES, "method": "logistic"}, None, {}).model.backbone.params["repo"] == PUBLISHED
+    at_sites = read({"sites": SITES, "method": "logistic"}, None, {})
+    assert at_sites.model.backbone.params["repo"].startswith(f"{PUBLISHED}@")
 
 
 def test_a_file_without_a_backbone_takes_that_of_the_model_that_it_starts_from():
@@ -95,8 +96,8 @@ def test_the_store_and_the_workers_get_every_key_of_the_resolved_experiment(mask
     sites = Federation(tmp_path, painted(tmp_path / "images"))
     sites.run(asked)
     blobs = FileBlobs(tmp_path / "blobs")
-    stored = json.loads(blobs.get(keys.experiment("r")))
+    stored = json.loads(blobs.read(keys.experiment("r"), limit=100_000))
     assert Experiment.from_stored(stored).model_dump() == asked.model_dump()
     assert left_out(asked, stored) <= {"legacy"}
-    settings = [json.loads(blobs.get(task.setting.key)) for task in sites.sent]
+    settings = [json.loads(blobs.read(task.setting.blob.key, limit=100_000)) for task in sites.sent]
     assert settings and all(setting["experiment"] == stored for setting in settings)

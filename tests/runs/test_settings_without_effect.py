@@ -8,6 +8,7 @@ import quorate
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.unused_keys import owner_count_warnings
+from quorate.schemas.errors import ConfigError
 from tests.support.site_federation import Federation
 from tests.support.toys import experiment
 
@@ -64,9 +65,9 @@ def test_a_run_that_began_before_0_25_goes_on_in_its_unit(tmp_path, monkeypatch)
 
 
 def test_a_run_at_sites_records_the_warnings_of_the_plan_and_of_the_worker(tmp_path):
-    report = at_sites(Federation(tmp_path), "r", mu=0, penalty_unit="step", eps=0.1)
-    named = {text.partition(" has no effect")[0] for text in report.warnings}
-    assert named >= {"method.params.penalty_unit", "method.params.eps"}
+    report = at_sites(Federation(tmp_path), "r", mu=30, eps=0.1)
+    assert any(text.startswith("method.params.mu:") for text in report.warnings)
+    assert any(text.startswith("method.params.eps has no effect") for text in report.warnings)
 
 
 @pytest.mark.slow
@@ -114,5 +115,5 @@ def test_a_single_owner_is_not_told_to_ask_fewer():
 
 
 def test_zero_shot_names_the_plugins_that_it_does_not_use():
-    planned = plan(experiment(method={"name": "zero_shot"}, selector={"name": "adafl"}))
-    assert planned.warnings == ["selector adafl has no effect, because method zero_shot sends no updates"]
+    with pytest.raises(ConfigError, match="selector adafl has no effect, because method zero_shot sends no updates"):
+        experiment(method={"name": "zero_shot"}, selector={"name": "adafl"})

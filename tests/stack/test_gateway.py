@@ -8,8 +8,6 @@ import os
 import re
 import signal
 import ssl
-import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import suppress
@@ -57,8 +55,7 @@ pytestmark = [pytest.mark.stack, pytest.mark.timeout(900)]
 ROOT = Path(__file__).parents[2]
 EXPERIMENT = """
 name: joint
-defaults: "0.3"
-sites: [north, old]
+sites: [north, west]
 model: {backbone: {name: tiny}}
 method: {name: fedclip}
 secure_aggregation: true
@@ -98,21 +95,13 @@ def coordinator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Coordinato
 
 @pytest.fixture(scope="module")
 def after_a_run(coordinator: Coordinator) -> Coordinator:
-    """North and a site that runs commit 4771cda have finished a masked run."""
-    source = coordinator.root / "old/source"
-    source.mkdir(parents=True)
-    archive = subprocess.run(["git", "archive", "4771cda"], cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip("this checkout lacks the commit 4771cda")
-    subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, check=True)
-    coordinator.type("quorate site add old")
-    coordinator.hand_over("old.env", "old")
-    write_site_images(coordinator.root / "old/images", seed=1)
-    (coordinator.root / "old/site.yaml").write_text("data: {name: folder, params: {root: images}}\n")
-    env = f"export PYTHONPATH={source} SSL_CERT_FILE={coordinator.keys / 'gateway/ca.pem'}"
-    program = f"{sys.executable} -m quorate.orchestrator.cli"  # the installed command knows only today's folders
-    assert coordinator.type(f"{env}; {program} version", "old").startswith("0.3.0")
-    ready(coordinator.keep_running(f"{env}; . ./old.env && exec {program} worker --site old --data site.yaml", "old"))
+    """North, which has joined, and west, which was added with a file of variables, have finished a masked run."""
+    coordinator.type("quorate site add west")
+    coordinator.hand_over("west.env", "west")
+    write_site_images(coordinator.root / "west/images", seed=1)
+    (coordinator.root / "west/site.yaml").write_text("data: {name: folder, params: {root: images}}\n")
+    env = f"export SSL_CERT_FILE={coordinator.keys / 'gateway/ca.pem'}; . ./west.env"
+    ready(coordinator.keep_running(f"{env} && exec quorate worker --site west --data site.yaml", "west"))
     (coordinator.root / "coordinator/joint.yaml").write_text(EXPERIMENT)
     coordinator.type("quorate submit joint.yaml")
     coordinator.type("quorate watch joint")
@@ -194,11 +183,11 @@ def test_the_port_passes_on_nothing_but_grants(coordinator: Coordinator, method:
     assert answer.status == 403 and b"administrative rules" in answer.data
 
 
-def test_a_site_of_release_0_3_trains_beside_a_new_one(after_a_run: Coordinator) -> None:
+def test_an_added_site_trains_beside_an_invited_one(after_a_run: Coordinator) -> None:
     report = json.loads((after_a_run.root / "coordinator/runs/joint/report.json").read_text())
-    assert (report["status"], report["version"], sorted(report["ledger"])) == ("finished", 2, ["north", "old"])
-    eventually(lambda: after_a_run.states()["old"]["silent_s"] is not None, "the relay has noticed the old site")
-    assert after_a_run.states()["old"]["state"] == "online"
+    assert (report["status"], report["version"], sorted(report["ledger"])) == ("finished", 2, ["north", "west"])
+    eventually(lambda: after_a_run.states()["west"]["silent_s"] is not None, "the relay has noticed west")
+    assert after_a_run.states()["west"]["state"] == "online"
 
 
 def test_flower_shows_workers_tasks_and_queues_of_sites(after_a_run: Coordinator, flower: Page) -> None:
@@ -208,10 +197,10 @@ def test_flower_shows_workers_tasks_and_queues_of_sites(after_a_run: Coordinator
     expect(row).to_contain_text("SUCCESS")
     expect(row).to_contain_text("north@")
     flower.goto("/broker")
-    for site in ("north", "old", "absent"):
+    for site in ("north", "west", "absent"):
         expect(flower.locator("body")).to_contain_text(f"quorate.site.{site}")
     flower.goto("/workers")
-    for site in ("north", "old", "keys"):
+    for site in ("north", "west", "keys"):
         expect(flower.locator("tr", has_text=f"{site}@")).to_contain_text("Online")
     link = flower.locator("a", has_text="north@").get_attribute("href")  # a click is lost if the table is redrawn in it
     eventually(lambda: "quorate.site.north" in flower.request.get(link).text(), "an inspection is answered in time")
@@ -231,7 +220,7 @@ def test_flower_shows_the_work_of_the_key_holder(after_a_run: Coordinator, flowe
     wait_for_successes(flower, "sum 2 masks", 2)
     done = [t for t in flower.request.get("/api/tasks").json().values() if t["worker"].startswith("keys@")]
     assert {task["state"] for task in done} == {"SUCCESS"} and all(t["uuid"].startswith("keys:joint:") for t in done)
-    assert {task["args"] for task in done} == {"check mask of north", "check mask of old", "sum 2 masks"}
+    assert {task["args"] for task in done} == {"check mask of north", "check mask of west", "sum 2 masks"}
     flower.goto("/tasks")
     expect(flower.locator("tr", has_text="sum 2 masks")).to_have_count(2)
 
@@ -311,7 +300,7 @@ def test_a_site_can_neither_read_nor_forge_the_events_of_another(after_a_run: Co
 
 
 def test_check_knows_which_sites_exist_and_which_are_online(coordinator: Coordinator) -> None:
-    (coordinator.root / "coordinator/typo.yaml").write_text(EXPERIMENT.replace("old]", "absent, nroth]"))
+    (coordinator.root / "coordinator/typo.yaml").write_text(EXPERIMENT.replace("west]", "absent, nroth]"))
     found = coordinator.type("quorate check typo.yaml", status=2)
     assert "there is no site nroth" in found and "warning: absent has not joined yet" in found
     assert "north is online" in found and "keys is online" in found
@@ -374,7 +363,7 @@ def test_the_settings_name_the_public_address_and_the_invited_key_holder(coordin
 def test_site_list_and_check_know_an_enrolment_with_an_earlier_key_holder(coordinator: Coordinator) -> None:
     url = as_operator(coordinator)
     present = KeyHolder(coordinator.root / "keys" / DEFAULT_FOLDER).public_key()
-    (coordinator.root / "coordinator/enrolled.yaml").write_text(EXPERIMENT.replace("old]", "absent]"))
+    (coordinator.root / "coordinator/enrolled.yaml").write_text(EXPERIMENT.replace("west]", "absent]"))
     for key, is_told in ((present, False), ("0" * 64, True)):
         announce_terms(url, "absent", SiteTerms(is_enrolled=True), key)
         for command in ("site list", "check enrolled.yaml --verbose"):

@@ -14,7 +14,8 @@ from tests.support.exact_method import Exact
 from tests.support.objectives import FOR_CLASSES
 from tests.support.toys import paint, written
 
-PLAIN = {"data": "shapes", "model": "small", "method": "fedavg"}
+SHAPES = {"name": "shapes", "partition": {"name": "iid", "params": {"clients": 8}}}
+PLAIN = {"data": SHAPES, "model": "small", "method": "fedavg"}
 
 
 class Incremental(Exact):
@@ -25,7 +26,7 @@ def test_every_method_is_one_word_in_what_init_writes_and_for_the_starter(tmp_pa
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
     by_init = init(paint(tmp_path / "images")) | {"model": "small"}
     for method in FOR_CLASSES:
-        needs_public = plugins.find("quorate.learning.methods", method).traits.needs_public
+        needs_public = plugins.plugin_class("quorate.learning.methods", method).traits.needs_public
         changes = {"method": method, "public": "shapes" if needs_public else None}
         plan(read(by_init | changes, None, {}))
         plan(read("starter", None, changes))
@@ -35,7 +36,7 @@ def test_every_method_is_one_word_in_what_init_writes_and_for_the_starter(tmp_pa
 def test_every_aggregator_and_selector_is_one_word(family: str) -> None:
     for name in plugins.names(f"quorate.orchestrator.{family}s"):
         plan(read(PLAIN | {family: name}, None, {}))
-        plan(read("demo", None, {family: name}))
+        plan(read("starter", None, {family: name}))
 
 
 @pytest.mark.parametrize("chosen", [{"rounds": {"staleness": "sqrt"}}, {"codec": {"name": "fp16"}}])
@@ -60,7 +61,7 @@ def test_an_incremental_method_asks_all_clients() -> None:
 
 def test_a_key_can_be_changed_inside_every_shorthand() -> None:
     changes = {"model": {"prompts": ["an icon of a {}"]}, "data": {"hold_out": ["photo"]}, "simulate": {"dropout": 0.5}}
-    found = read(PLAIN | {"simulate": None}, None, changes)
+    found = read(PLAIN | {"data": "shapes", "simulate": None}, None, changes)
     assert (found.model.backbone.name, found.model.prompts) == ("small", ("an icon of a {}",))
     assert (found.data.name, found.data.hold_out, found.simulate.dropout) == ("shapes", ("photo",), 0.5)
 

@@ -24,6 +24,7 @@ from tests.support.capabilities import needs_raw_names
 from tests.support.exact_method import Exact
 
 MINIMAL = "name: demo\ndata: {name: shapes}\nmethod: {name: fedclip}\n"
+EIGHT_OWNERS = MINIMAL.replace("shapes", "shapes, partition: {name: iid, params: {clients: 8}}")
 HERE = "tests.unit.test_plan"
 
 
@@ -135,7 +136,7 @@ def _refusal(path: Path, *overrides: str) -> str:
 
 
 def test_a_minimal_file_is_an_experiment_with_all_defaults(write: Any) -> None:
-    made = plan(read_experiment(write(MINIMAL)))
+    made = plan(read_experiment(write(EIGHT_OWNERS)))
     assert (made.experiment.rounds.quorum, made.experiment.aggregator.name, made.versions) == (6, "mean", 20)
 
 
@@ -294,7 +295,7 @@ def test_aliases_that_would_grow_to_a_billion_are_refused_quickly(write: Any) ->
     ],
 )
 def test_impossible_numbers_are_refused(write: Any, rounds: str, says: str) -> None:
-    assert says in _refusal(write(MINIMAL + f"rounds: {rounds}\n"))
+    assert says in _refusal(write(EIGHT_OWNERS + f"rounds: {rounds}\n"))
 
 
 @pytest.mark.parametrize(
@@ -330,7 +331,7 @@ def test_impossible_numbers_elsewhere_are_refused(write: Any, text: str, says: s
 
 def test_set_replaces_a_value_and_makes_the_way_to_it(write: Any) -> None:
     asked = read_experiment(
-        write(MINIMAL + "seed: 1\n"),
+        write(EIGHT_OWNERS + "seed: 1\n"),
         ["seed=7", "rounds.quorum=5", "model.backbone={name: tiny}", "method.params.preset=paper", "name=other"],
     )
     assert (asked.seed, asked.rounds.quorum, asked.name) == (7, 5, "other")
@@ -359,7 +360,7 @@ def test_the_last_set_wins_and_its_value_may_hold_an_equals_sign(write: Any) -> 
         ("method.params={lr: 1, lr: 2}", "key 'lr' is there twice"),
         ("a." * 40 + "a=1", "more than 32 levels deep"),
         ("seed=", "seed: "),
-        ("rounds.quorum=99", "x.yaml with --set rounds.quorum: rounds: quorum 99 can never be reached"),
+        ("rounds.quorum=99", "rounds.quorum is 99, but the experiment has only 1 owner"),
         ("data=null", "give either `data`"),
     ],
 )
@@ -403,16 +404,16 @@ def test_what_people_write_is_what_they_mean(write: Any, text: str, same: str) -
 def test_set_takes_a_name_as_it_is_typed(write: Any) -> None:
     overrides = ["method.params.lr=1e-3", "data=folder", "data.params.root=/Set #2", "data.hold_out=#1"]
     asked = read_experiment(write(MINIMAL.replace("{name: fedclip}", "fedclip")), overrides)
-    assert asked.method == Choice(name="fedclip", params={"lr": 0.001})
+    assert (asked.method.name, asked.method.params["lr"]) == ("fedclip", 0.001)
     assert asked.data is not None and asked.data.params == {"root": "/Set #2"} and asked.data.hold_out == ("#1",)
 
 
 def test_the_experiment_of_an_earlier_run_is_still_the_same(write: Any) -> None:
     # As commit 2845863 has stored it: parameters as they were typed, numbers with an exponent as text.
     method = {"name": "fedclip", "params": {"lr": "1e-3", "batch": 8.0}}
-    stored = Experiment.model_validate({"name": "demo", "data": {"name": "shapes"}, "method": method})
+    stored = Experiment.from_stored({"name": "demo", "data": {"name": "shapes"}, "method": method})
     now = read_experiment(write(MINIMAL.replace("fedclip", "fedclip, params: {lr: 1e-3, batch: 8}")))
-    assert canonical(stored) != canonical(now) == canonical(normalised(stored)) == canonical(normalised(now))
+    assert canonical(stored) != canonical(normalised(stored)) == canonical(normalised(now.continuing(stored)))
 
 
 def test_a_plugin_with_parameters_that_json_lacks_keeps_them_as_they_are(write: Any) -> None:
@@ -614,7 +615,8 @@ def test_who_learns_words_wants_a_text_tower(write: Any, method: str) -> None:
 
 
 def test_a_method_that_does_not_train_stays_at_version_0(write: Any) -> None:
-    assert _plan(write, "Untrained", "rounds.versions=9").versions == 0
+    assert _plan(write, "Untrained").versions == 0
+    assert "trains nothing" in _refusal(write(MINIMAL), f"method.name={HERE}:Untrained", "rounds.versions=9")
     assert _plan(write, "Exact", "rounds.versions=9").versions == 9
 
 
@@ -646,11 +648,11 @@ def test_a_parsed_experiment_is_the_model_itself() -> None:
 
 
 @pytest.mark.parametrize("precision", ["auto", "int8"])
-def test_another_backbone_does_not_inherit_the_precision_that_init_wrote(tmp_path: Path, precision: str) -> None:
+def test_a_precision_is_kept_and_one_that_the_backbone_lacks_is_refused(tmp_path: Path, precision: str) -> None:
     file = tmp_path / "e.yaml"
     backbone = f"{{name: a/b, params: {{precision: {precision}, reduced_decoding: true}}}}"
     file.write_text(f"name: e\ndata: shapes\nmethod: fedavg\nmodel: {{backbone: {backbone}}}")
     assert read_experiment(file).model.backbone.params["precision"] == precision
-    assert read_experiment(file, ["model.backbone.name=small"]).model.backbone.params == {}
+    assert "small: unknown key 'precision'" in _refusal(file, "model.backbone.name=small")
     with pytest.raises(PluginError, match="precision: Input should be 'fp32', 'bf16', 'fp16', 'auto' or 'int8'"):
         read_experiment(file, ["model.backbone.params.precision=fast"])

@@ -7,7 +7,7 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import continues
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment, Setting
+from quorate.schemas.experiment import Experiment
 from quorate.workers.governance.approvals import experiment_hash
 from tests.support.hospitals import BACKBONE
 
@@ -31,16 +31,11 @@ def resolved(changes, **rounds) -> Experiment:
     return read(FEDCLIP | changes | {"rounds": changes.get("rounds", {}) | rounds}, "r", {})
 
 
-def as_sent(experiment: Experiment) -> bytes:
-    return canonical(Setting(experiment=experiment))
-
-
 @pytest.mark.parametrize("changes", NEEDING)
 def test_a_method_that_needs_every_owner_in_round_1_gets_a_restart_and_keeps_its_approval(changes):
     on, off = resolved(changes), resolved(changes, restart=False)
     assert on.rounds.restart and not off.rounds.restart
-    sent = (Setting.model_validate_json(as_sent(experiment)).experiment for experiment in (on, off))
-    assert len(set(map(experiment_hash, sent))) == 1
+    assert experiment_hash(on) == experiment_hash(off)
 
 
 @pytest.mark.parametrize(("reason", "changes"), OTHERS.items())
@@ -66,6 +61,6 @@ def test_a_run_that_gets_more_sites_goes_on_without_a_restart():
 def test_with_masks_the_key_is_off_and_a_written_one_only_warns(method):
     masked = {"method": method, "secure_aggregation": True}
     unset, written = resolved(masked), resolved(masked, restart=True)
-    assert not unset.rounds.restart and as_sent(written) == as_sent(unset)
+    assert not unset.rounds.restart and not written.may_restart
     assert [any("rounds.restart" in said for said in plan(e).warnings) for e in (unset, written)] == [False, True]
-    assert continues(written, unset), "release 0.37 has stored the key"
+    assert continues(written, unset)

@@ -111,7 +111,7 @@ def test_an_owner_is_required_once_the_others_have_converged_unless_it_is_offlin
     [
         ({}, {}),
         (LOGISTIC, {}),
-        ({"rounds": {"restart": False, "keep_latest": True, "min_updates": 0}}, {"late": Reason.NEW_SITE}),
+        ({"evaluate": {"every": 1, "patience": 2}}, {"late": Reason.NEW_SITE}),
     ],
 )
 def test_a_joining_site_is_required_only_in_a_run_that_cannot_hold_for_it(changes, reasons):
