@@ -219,3 +219,9 @@ class AggregationError(RunFailed):
     """The updates of a round could not be merged, or every distillation of the run has failed."""
 
     code = "merge_failed"
+
+
+class CannotResume(RunFailed):
+    """A stored run needs a behaviour that was deleted, and has no trained version to end with."""
+
+    code = "cannot_resume"

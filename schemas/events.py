@@ -9,12 +9,12 @@ from typing import Any, Literal, Self, TypeVar
 
 from pydantic import ValidationError
 
-from quorate.schemas import releases
 from quorate.schemas.base import Facts, Frozen
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.exposure import Exposure
 from quorate.schemas.messages import ALL
 from quorate.schemas.method_profile import profile_of
+from quorate.schemas.migrations import behaviours
 from quorate.schemas.names import first_names
 from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent
@@ -83,7 +83,7 @@ class StartedEvent(Facts):
     """The run began. virtual: its clock is simulated. site: the one that has kept this copy of a result.
 
     earlier: in a site's copy, the run that this one started from.
-    personal_models, untrained_shared: what the method is like. A site's copy and runs before 0.37 do not say it.
+    personal_models, untrained_shared: what the method is like. A site's copy and some stored runs do not say it.
     split_numbers: in a site's copy, as in `ClosedEvent` for any sum.
     """
 
@@ -103,24 +103,18 @@ class StartedEvent(Facts):
 
     @property
     def has_split_numbers(self) -> bool:
-        """Whether masked numbers were summed in parts. Before release 0.38, that follows from the experiment."""
-        if self.split_numbers or releases.WIDE_SUMS.is_known_to(self.code_version or None):
-            return self.split_numbers
-        return self._has_wide_numbers
+        """Whether masked numbers were summed in parts."""
+        return self.split_numbers or (behaviours.always_splits_numbers(self.code_version) and self._has_wide_numbers)
 
     @property
     def has_coarse_numbers(self) -> bool:
-        """Whether the run began with a release whose masked numbers of 64 bits end in telling zeros."""
-        release = self.code_version or None
-        is_coarse = releases.WIDE_SUMS.is_known_to(release) and not releases.FULL_PRECISION.is_known_to(release)
-        return is_coarse and self._has_wide_numbers
+        """Whether the run's masked numbers of 64 bits end in telling zeros."""
+        return behaviours.rounds_wide_numbers(self.code_version) and self._has_wide_numbers
 
     @property
     def _has_wide_numbers(self) -> bool:
         method, model, rounds = (self.experiment.get(key) or {} for key in ("method", "model", "rounds"))
-        has_gate = has_narrow_preset(method.get("params", {})) and releases.CONSTANTS_ONCE.is_known_to(
-            self.code_version
-        )
+        has_gate = has_narrow_preset(method.get("params", {})) and not behaviours.repeats_constants(self.code_version)
         is_wide = profile_of(str(method.get("name"))).always_has_constants or has_gate or model.get("standardise")
         is_masked = self.experiment.get("secure_aggregation") and not self.experiment.get("privacy")
         return bool(is_wide and is_masked and rounds.get("versions"))
@@ -131,8 +125,7 @@ class StartedEvent(Facts):
         if self.has_split_numbers:
             return f"updates are masked, but scores are not, and this run {SPLIT_NUMBERS}"
         if self.has_coarse_numbers:
-            older = f"this run began before Quorate {releases.FULL_PRECISION.release}"
-            return f"updates are masked, but scores are not, and {older}, so {COARSE_NUMBERS}"
+            return f"updates are masked, but scores are not, and this run rounded its numbers, so {COARSE_NUMBERS}"
         is_masked, privacy = self.experiment.get("secure_aggregation"), self.experiment.get("privacy")
         if not privacy:
             return "updates are masked, but scores are not, and sums can expose owners" if is_masked else ""
@@ -278,7 +271,7 @@ class ClosedEvent(Facts):
     stand_ins: the clients that count with their latest model again, in a run with `rounds.keep_latest`.
     stamps: the total of the stamps in a running sum. restarts: that sum drops all shares after this version.
     constants: this masked sum holds the owners' constants. key_holder_bytes: what the key holder sent to unmask it.
-    split_numbers: its numbers were summed in parts, which show more than the total. Recorded since release 0.38.
+    split_numbers: its numbers were summed in parts, which show more than the total. Only stored runs have them.
     starts_anew: this version counts no update, and has the model of version 0. `rounds.versions` counts from it.
     """
 

@@ -473,14 +473,14 @@ class Setting(Frozen):
 
     Both are null in a `describe` task, which asks for them.
     split: the part of each image, in a simulation. earlier: the run that this one starts from.
-    flags: the model may have an outline of the training images. Workers of 0.8 and older cannot read that.
+    flags: the model may have an outline of the training images.
     left_out_labels: labels that too few owners record for masks to hide their sums. They count as unknown everywhere.
-    penalty_unit: what the run has chosen for the method's parameter of that name. Workers before 0.25 do not know it.
-    constants_once: an owner's constants enter only the first masked sum. Workers before 0.31 do not know it.
-    uses_half: in a masked run of release 0.36 or 0.37, the early model has learned from half of the images.
+    penalty_unit: what the run has chosen for the method's parameter of that name.
+    constants_once: an owner's constants enter only the first masked sum.
+    uses_half: only in stored runs: the early model has learned from half of the images.
     first_version: the version from which the training has started anew. It has the model of version 0, and
-    `rounds.versions` counts from it. Both only occur with `rounds.restart`, which workers before 0.36 refuse.
-    lacks: in the evaluation of an early model, the sites that are still to join. Workers before 0.36 do not get it.
+    `rounds.versions` counts from it. It only occurs with `rounds.restart`.
+    lacks: in the evaluation of an early model, the sites that are still to join.
     """
 
     experiment: StoredExperiment

@@ -6,6 +6,7 @@ from typing import Literal, Self
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
 from quorate.schemas.base import Frozen, Shown
+from quorate.schemas.migrations import sums
 
 DELTA = 1e-5
 
@@ -17,7 +18,7 @@ class Policy(Frozen):
     backbones: the backbones that a run may use, each as a plugin, a name on the hub, `MODEL:TAG` or a path of weights.
     masks: refuse runs without `secure_aggregation`.
     same_members: demand masks, and the same owners in every sum of a run, which then waits for all of them. The site
-    also refuses a run that splits its numbers, or whose first sum would single it out (docs/masked-rounds.md).
+    also refuses a run whose first sum would single it out (docs/masked-rounds.md).
     epsilon: demand differential privacy per image or patient, with this budget for all runs together.
     delta: with `epsilon`, the largest delta that a run may use.
     unit: with `epsilon`, `group` demands privacy per patient, and `image` accepts privacy per image or per patient.
@@ -34,8 +35,6 @@ class Policy(Frozen):
     also refuses `cca`, which sums its validation images.
     share_lone_labels: a run with secure aggregation may learn a label that fewer than `rounds.floor` owners record.
     This site's sums for that label are then hidden among fewer owners, or not at all.
-    split_numbers: whether masked numbers may leave in parts, whose sums can show this site's mean feature. A run asks
-    for that if its coordinator, its key holder or one of its sites was older than release 0.38 at its start.
     """
 
     methods: tuple[Shown, ...] | None = None
@@ -53,7 +52,11 @@ class Policy(Frozen):
     inner_blocks: bool = True
     cross_validation: bool = True
     share_lone_labels: bool = False
-    split_numbers: bool = True
+
+    @model_validator(mode="before")
+    @classmethod
+    def _migrate(cls, values: object) -> object:
+        return sums.policy(values)
 
     @model_validator(mode="after")
     def _check_epsilon(self) -> Self:
@@ -105,8 +108,6 @@ class Policy(Frozen):
             yield "no cross-validation: validation and test images stay out of the training"
         if self.needs_masks:
             yield "only masked updates leave"
-        if not self.split_numbers:
-            yield "no run that splits its masked numbers for an older release"
         if self.same_members:
             yield "every masked sum of a run has the same members, and its first sum may not single this site out"
         if self.epsilon:

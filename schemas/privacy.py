@@ -1,7 +1,6 @@
 """Differential privacy and secure aggregation (docs/privacy.md): their settings, messages and results."""
 
 import operator
-import re
 from collections.abc import Mapping
 from math import ceil
 from typing import Annotated, Any, Literal, Self
@@ -28,11 +27,13 @@ MAX_LENGTH = 2**28
 
 Bits = Annotated[Literal[32, 64], Field(exclude_if=lambda bits: bits == 32)]
 """The width of masked integers."""
+WIDTH = "masked_width"
+"""The server tensor with the bits of the masked integers, in each version whose updates need more than 32."""
 SPLIT_NUMBERS = (
     "splits its masked numbers into parts, whose sums can show the coordinator each owner's statistics, such as its "
     "mean feature"
 )
-"""What a run does that needs 64 bits, and cannot use them."""
+"""The warning of a stored run that has summed wide numbers in parts of 32 bits."""
 
 
 def unit_word(unit: str) -> str:
@@ -129,23 +130,11 @@ class Enrolment(Frozen):
     threshold: int = Field(default=3, ge=2, le=MAX_SUMMANDS)
 
 
-class Packing(Frozen):
-    """The public scale of masked sums in 48 bits per number. Workers before 0.37 do not know it.
-
-    owners: the most in a sum. images: of the largest one. once: the tensors to which an image adds at most 1.
-    """
-
-    owners: int = Field(ge=1, le=MAX_SUMMANDS)
-    images: float = Field(ge=1, le=1e30)
-    once: tuple[str, ...] = ()
-
-
 class Protection(Frozen):
     """What a training task says about its updates, beyond the experiment.
 
     clip: the current clipping norm. noise_multiplier: of the whole sum. public_key: of the key holder.
     With a running sum, weight_unit: by what owners divide their weights; in_sum: those who have a share in it.
-    bits: of the masked integers. With 32, wider numbers are split: by `packing`, or else into three digits.
     """
 
     clip: float = Field(default=1.0, gt=0)
@@ -153,8 +142,6 @@ class Protection(Frozen):
     public_key: str = Field(default="", max_length=64)
     weight_unit: float | None = Field(default=None, ge=1, exclude_if=operator.not_)
     in_sum: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
-    packing: Packing | None = Field(default=None, exclude_if=operator.not_)
-    bits: Bits = 32
 
 
 class Terms(Frozen):
@@ -175,11 +162,6 @@ class Terms(Frozen):
     def dtype(self) -> str:
         """NumPy's name for the integers."""
         return f"<i{self.bits // 8}"
-
-    @property
-    def run_name(self) -> str:
-        """For logs: `run` without the hash of a `Packing`. A run that has one shows only 31 characters."""
-        return re.sub(r"\.[0-9a-f]{32}$", "", self.run)
 
 
 class SealedSeed(Frozen):

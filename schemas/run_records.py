@@ -198,7 +198,7 @@ class Restart(Frozen):
     server: the server's tensors of version 0, until then.
     version: the one that has the model of version 0 again; 0 until then. updates: of each client before that version.
 
-    Only masked runs of releases 0.36 and 0.37 have the other fields. uses_half: as in the setting, until then.
+    Only stored masked runs have the other fields. uses_half: as in the setting, until then.
     first_sum: after it, the clients in the early model's sum of constants. waits_until, on_request: without effect.
     """
 

@@ -27,7 +27,7 @@ class SentRecord(Frozen):
     epsilon: the budget of the whole run, in the lines that may spend of it. content: all that was sent except tensors.
     noise_multiplier, release: of a Gaussian release per image or group, and its id, which a repetition shares.
     delta: that of the run, in the line of such an update.
-    split_numbers: the masked numbers left in parts, whose sums show more than the total. Recorded since release 0.38.
+    split_numbers: the masked numbers left in parts, whose sums show more than the total. Only stored lines have it.
     """
 
     model_config = ConfigDict(extra="ignore")  # a later release may record more

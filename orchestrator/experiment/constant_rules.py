@@ -1,11 +1,7 @@
-"""Rules for the constants in masked sums. Two sums that differ in one owner would reveal that owner's constants.
-
-Workers before 0.31 repeat them in every update, so all sums of such a run must have the same owners.
-"""
+"""Rules for the constants in masked sums. Two sums that differ in one owner would reveal that owner's constants."""
 
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.schemas.experiment import Setting
 from quorate.schemas.presets import has_narrow_preset
 
 
@@ -27,10 +23,3 @@ def sums_constants(plan: Plan) -> bool:
 def weights_by_images(plan: Plan) -> bool:
     """Whether an owner counts in a sum by its training images, and not as one."""
     return plan.method.traits.incremental or (plan.uses_weights and not plan.method.weights_owners_equally)
-
-
-def against_late_site(plan: Plan, agreed: Setting) -> str:
-    """Return why no site can join any more; empty if one can."""
-    if plan.has_masked_constants and plan.versions and not agreed.constants_once:
-        return "this run would reveal the mean feature of a late site: upgrade all sites, and start a new run"
-    return ""

@@ -32,8 +32,6 @@ from quorate.learning.setting import Setting
 from quorate.models._clip import Clip
 from quorate.models._inner_blocks import inner_blocks
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.privacy.masked_sum import WIDTH
-from quorate.orchestrator.privacy.packing_rule import PACKING
 from quorate.orchestrator.storage.commits import KEEP_EVERY
 from quorate.schemas.messages import Split
 from quorate.workers.execution.private_state import KEPT_VERSIONS
@@ -100,7 +98,6 @@ class Shapes:
     """The sizes in float32 of a model, of an owner's first and later updates, and of its targets for one image.
 
     once: of the moments in the first update and in version 0, which `model` leaves out.
-    split_bits: what a wide number takes under a mask, in a run that splits them; else 0.
     """
 
     model: int
@@ -108,7 +105,6 @@ class Shapes:
     later: int
     targets: int
     once: int = 0
-    split_bits: int = 0
 
     @classmethod
     def of(cls, method: Method, state: State) -> Self:
@@ -118,12 +114,11 @@ class Shapes:
         later = {name: t for name, t in form.items() if name not in method.traits.once}
         targets = sum(4 * t.shape[:-1].numel() for name, t in form.items() if name.endswith(PRODUCTS))
         once = size({name: t for name, t in form.items() if name.startswith(ONCE)})
-        split_bits = 48 if PACKING in state.server else 96 if state.server.get(WIDTH) == 32 else 0
-        return cls(size(model) - once, size(form), size(later) - once, targets, once, split_bits)
+        return cls(size(model) - once, size(form), size(later) - once, targets, once)
 
     def first_bits(self, plan: Plan) -> int:
         """The width of the integers in the first update, if that is masked."""
-        return 64 if (self.once or plan.method.traits.incremental) and not self.split_bits else 32
+        return 64 if self.once or plan.method.traits.incremental else 32
 
     def first_sent(self, plan: Plan) -> int:
         """The size of the first update as it travels."""
@@ -137,13 +132,13 @@ class Shapes:
         wide = raw if plan.method.traits.incremental else once
         if not (wide and plan.experiment.secure_aggregation):
             return sent_bytes(plan, raw)
-        return raw - wide + wide * self.split_bits // 32 if self.split_bits else 2 * raw
+        return 2 * raw
 
     @classmethod
     def for_classes(cls, plan: Plan, classes: int, tower: Tower) -> Self:
         """Those of version 0. They grow linearly with the classes, so two small models tell those of a huge one."""
         two, three = (astuple(cls.of(plan.method, plan.method.init(_blank(plan, n, tower)))) for n in (2, 3))
-        model, *others = (a + (classes - 2) * (b - a) for a, b in zip(two[:-1], three[:-1], strict=True))
+        model, *others = (a + (classes - 2) * (b - a) for a, b in zip(two, three, strict=True))
         outline = 4 * OUTLINE_ROWS * tower.used_by(plan).width if plan.has_outline else 0
         return cls(model + outline, *others)
 

@@ -18,7 +18,7 @@ PLAIN_SPLIT = "all owners keep the plain split, without folds"
 WITHOUT_ALL_LABELS = "a new run with use_all_labels: false can take it"
 
 MOST_MASKED_CLASSES = 12
-"""With SigLIP the first update then has 39 MB, or 58 MB with split numbers, which an invited key holder still takes."""
+"""With SigLIP the first update then has 39 MB, which an invited key holder still takes."""
 
 MOST_CROSS_VALIDATED, MOST_CLASSES_IN_FOLDS = 5000, 20
 """More images gain little from cross-validation, and with more classes its updates are large."""

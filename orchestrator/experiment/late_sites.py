@@ -2,17 +2,16 @@
 
 from collections.abc import Collection
 
-from quorate.orchestrator.experiment import constant_rules, fold_rules, label_rules, masked_folds
+from quorate.orchestrator.experiment import fold_rules, label_rules, masked_folds
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import Description
 
 
 def against_late_site(plan: Plan, agreed: Setting, sites: Collection[Description], late: Description) -> str:
-    """Return why its labels, its folds or its constants keep a late site out; empty if they do not."""
+    """Return why its labels or its folds keep a late site out; empty if they do not."""
     return (
         label_rules.against_late_site(agreed, sites, late)
         or fold_rules.against_late_site(agreed.experiment, late)
-        or constant_rules.against_late_site(plan, agreed)
         or masked_folds.against_late_site(agreed, sites, late, plan.least)
     )

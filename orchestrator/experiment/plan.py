@@ -121,14 +121,9 @@ class Plan:
         return "step" if is_wanted else None
 
     @property
-    def has_masked_constants(self) -> bool:
-        """Whether the masks must hide something that is the same in all of an owner's updates."""
-        return bool(self.experiment.secure_aggregation and self.method.traits.has_constants)
-
-    @property
     def constants_once(self) -> bool:
-        """Whether a new run lets these enter only its first sum (see `constant_rules`)."""
-        return self.has_masked_constants
+        """Whether the masks must hide something that never changes at an owner. It then enters only the first sum."""
+        return bool(self.experiment.secure_aggregation and self.method.traits.has_constants)
 
     @property
     def first_setting(self) -> Setting:

@@ -1,8 +1,7 @@
 """The servers' part of differential privacy and secure aggregation (docs/privacy.md).
 
 `budget` does the accounting. `mechanism` turns protected updates into a step of the model, and `masked_sum` removes
-their masks. `packing_rule` keeps the scale of an older form of sums. `key_holder` is the second party, which
-`key_holder_server` serves and `key_holder_client` calls.
+their masks. `key_holder` is the second party, which `key_holder_server` serves and `key_holder_client` calls.
 
 `exposures` finds the sites that the sums single out. It applies `sum_rules` to each sum, and `weightings` to sums of
 the same members. `comparison` compares runs: exactly with `isolation`, and by the changed images with `differences`.

@@ -59,4 +59,4 @@ def _described(path: str, body: bytes) -> tuple[str, str]:
         return "unknown", "unreadable request"
     seeds = request.seeds
     masks = f"mask of {seeds[0].client}" if len(seeds) == 1 else f"{len(seeds)} masks"
-    return request.terms.run_name, f"{'check' if path == 'check' else 'sum'} {masks}"
+    return request.terms.run, f"{'check' if path == 'check' else 'sum'} {masks}"

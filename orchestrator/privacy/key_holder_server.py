@@ -45,7 +45,7 @@ def _execute(holder: KeyHolder, path: str, body: bytes) -> bytes:
         holder.check(request)
         return b""
     total = holder.sum_masks(request)
-    log.info("masks summed", run=request.terms.run_name, clients=[sealed.client for sealed in request.seeds])
+    log.info("masks summed", run=request.terms.run, clients=[sealed.client for sealed in request.seeds])
     return total
 
 

@@ -9,19 +9,11 @@ from quorate.compute.tensors import Tensors
 from quorate.learning.privacy.masks import SEALED_BYTES, Summand
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder
-from quorate.schemas.privacy import Bits, MaskRequest, SealedSeed, Terms
+from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
 from quorate.workers.privacy.protected_update import MASKED, SEALED
 
 Sent = tuple[str, str, Tensors]
 """A client, the id of its task, and the tensors that it has sent."""
-
-WIDTH = "masked_width"
-"""The server tensor with the bits of the masked integers, while updates have wide numbers. Runs before 0.38 lack it."""
-
-
-def width_of(server: Tensors) -> Bits:
-    """The bits of the masked integers in the updates of a version."""
-    return 64 if server.get(WIDTH) == 64 else 32
 
 
 class MaskedCodec:

@@ -16,16 +16,15 @@ from quorate.compute.tensors import Tensors, flatten, unflatten
 from quorate.learning.method import NOISE
 from quorate.learning.privacy import clipping, fixed_point, noise
 from quorate.learning.privacy.masks import Summand
-from quorate.learning.privacy.packing import Packer, words_for
 from quorate.learning.privacy.wide import WideScale
-from quorate.orchestrator.privacy import key_holder_client, packing_rule
+from quorate.orchestrator.privacy import key_holder_client
 from quorate.orchestrator.privacy.budget import Budget
-from quorate.orchestrator.privacy.masked_sum import Sent, masked_form, sealed_seed, unmasked_sum, width_of
+from quorate.orchestrator.privacy.masked_sum import Sent, masked_form, sealed_seed, unmasked_sum
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Description, Rejected
-from quorate.schemas.privacy import MaskRequest, Packing, Protection, Terms
-from quorate.workers.privacy.protected_update import MASKED, Scale, client_noise, mask_terms, max_value
+from quorate.schemas.privacy import MaskRequest, Protection, Terms
+from quorate.workers.privacy.protected_update import MASKED, client_noise, mask_terms, max_value
 
 CLIP = "privacy/clip"
 """The server tensor with the current norm of adaptive clipping."""
@@ -58,23 +57,15 @@ class Mechanism:
     def protection(self, server: Tensors) -> Protection:
         """What training tasks tell their clients. server: the server tensors of the current version."""
         clip = float(server.get(CLIP, self.privacy.clip)) if self.privacy else 1.0
-        return Protection(
-            clip=clip,
-            noise_multiplier=self.noise_multiplier,
-            public_key=self.public_key,
-            packing=packing_rule.stored(server),
-            bits=width_of(server),
-        )
+        return Protection(clip=clip, noise_multiplier=self.noise_multiplier, public_key=self.public_key)
 
-    def sent_form(self, form: Tensors, scale: Scale = None) -> Tensors:
+    def sent_form(self, form: Tensors, scale: WideScale | None = None) -> Tensors:
         """Names and shapes of what a client sends for an update of this form."""
-        if isinstance(scale, WideScale):
-            return masked_form(2 * _length(form))
         if scale:
-            return masked_form(words_for(_length(form)))
+            return masked_form(2 * _length(form))
         return masked_form(_length(self._summed_form(form))) if self.key_holder else self._summed_form(form)
 
-    def rejection(self, client: str, task_id: str, tensors: Tensors, scale: Scale = None) -> Rejected | None:
+    def rejection(self, client: str, task_id: str, tensors: Tensors, scale: WideScale | None = None) -> Rejected | None:
         """Why an update would spoil the whole sum, as one does whose mask cannot be removed. Raises StoreError."""
         if self.key_holder:
             seeds = (sealed_seed(client, task_id, tensors),)
@@ -111,10 +102,6 @@ class Mechanism:
         """As `total`, for updates of 64-bit integers."""
         return scale.total(self._unmasked(updates, self._terms(2 * _length(form), scale)), form, bound)
 
-    def packed_total(self, updates: Iterable[Sent], packing: Packing, form: Tensors) -> Tensors:
-        """The sum of packed updates in float64. Raises MaskRefused, StoreError."""
-        return Packer(packing).total(self._unmasked(updates, self._terms(words_for(_length(form)), packing)), form)
-
     def _unmasked(self, updates: Iterable[Sent], terms: Terms) -> Summand:
         assert self.key_holder is not None, "only a run with secure aggregation has masks"
         words = unmasked_sum(updates, terms, self.key_holder)
@@ -149,7 +136,7 @@ class Mechanism:
     def _summed_form(self, form: Tensors) -> Tensors:
         return form | {clipping.UNCLIPPED: torch.zeros(1)} if self.privacy and self.privacy.adaptive_clip else form
 
-    def _terms(self, words: int, scale: Scale = None) -> Terms:
+    def _terms(self, words: int, scale: WideScale | None = None) -> Terms:
         return mask_terms(self.experiment, self.run, words, scale)
 
 

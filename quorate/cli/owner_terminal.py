@@ -67,7 +67,7 @@ class KeyHolderTeller:
         """Answer a request, and tell if it is the first sum of its run."""
         status, data = self._answer(path, body)
         if (path, status) == ("sum", HTTPStatus.OK):
-            run = MaskRequest.model_validate_json(body).terms.run_name
+            run = MaskRequest.model_validate_json(body).terms.run
             if run not in self._is_paused:
                 tell(News(run, "running", f"Run {run} uses this key holder; keep it running."))
                 self._is_paused[run] = False

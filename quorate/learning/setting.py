@@ -62,7 +62,6 @@ class Setting:
     _flags: the model may have an outline of the training images, which all workers of the run can read.
     left_out_labels: labels of the data that count as unknown everywhere, because masks would not hide their sums.
     penalty_unit: the unit of a method's penalty, unless its parameters name one (see `learning.penalties`).
-    constants_once: the run has masks, and the method the trait `has_constants`.
     is_standardised: the features are those of `model.standardise`, and `dim` and `texts` have their length.
     """
 
@@ -80,8 +79,12 @@ class Setting:
     _flags: bool = False
     left_out_labels: tuple[str, ...] = ()
     penalty_unit: Unit = "weights"
-    constants_once: bool = False
     is_standardised: bool = False
+
+    @property
+    def constants_once(self) -> bool:
+        """Whether a method with the trait `has_constants` may send them only in round 1, because the run has masks."""
+        return bool(self.experiment.secure_aggregation)
 
     def with_backbone(self, backbone: Choice | None) -> "Setting":
         """The same classes with another backbone; None keeps this one. `model.fit` holds for it. Raises ConfigError."""
@@ -132,7 +135,6 @@ def agree(
         _flags=agreed.flags,
         left_out_labels=agreed.left_out_labels,
         penalty_unit=agreed.penalty_unit or "weights",
-        constants_once=agreed.constants_once,
     )
 
 

@@ -100,7 +100,7 @@ def remarks(summary: RunSummary) -> Iterator[str]:
     if models := summary.sent["own_model"]:
         yield f"{summary.run}: {counted(models, 'own model')} left for other sites to score"
     if summary.split_numbers:
-        yield f"{summary.run}: it {SPLIT_NUMBERS} (policy.split_numbers: false refuses such runs)"
+        yield f"{summary.run}: it {SPLIT_NUMBERS}"
     if summary.refusal:
         yield f"{summary.run}: refused: {one_line(summary.refusal)}"
 

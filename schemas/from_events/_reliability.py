@@ -1,8 +1,8 @@
 """Adds up the sums on doubt that the owners have reported for a version."""
 
-from quorate.schemas import releases
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.method_profile import profile_of
+from quorate.schemas.migrations import behaviours
 from quorate.schemas.scores import _doubt
 from quorate.schemas.scores._doubt import Answered, Confidence, Doubt, Margins, PooledDoubt, Reliability
 
@@ -73,13 +73,13 @@ class ReportedDoubt:
     def _prior_temperature(self) -> float:
         """A run keeps that of the release that began it. A site's own copy follows the site's release."""
         run = self.evaluations
-        is_new = releases.TWO_CLASS_TEMPERATURE.is_known_to(run.code_version)
+        is_new = not behaviours.has_one_prior_temperature(run.code_version)
         is_too_sure = profile_of(run.method).tunes_tower and len(run.classes) == 2 and is_new
         return TUNED_FOR_TWO_CLASSES if is_too_sure else 1.0
 
     def _calibrating(self, sums: PooledDoubt) -> Confidence:
         """A run that an earlier release has begun ends with the temperature that it would have had there."""
-        uses_folds = releases.FOLD_DOUBT.is_known_to(self.evaluations.code_version)
+        uses_folds = not behaviours.calibrates_without_folds(self.evaluations.code_version)
         return sums.folds if sums.folds and uses_folds else sums.validation
 
     def _unfamiliar_share(self) -> float | None:

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
-from quorate.schemas import releases
 from quorate.schemas.method_profile import profile_of
+from quorate.schemas.migrations import behaviours
 from quorate.schemas.scores.class_scores import mean_scores
 from quorate.schemas.scores.overall import FEWEST_OF_CLASS
 from quorate.schemas.scores.visitors import Found, MixCounts, Reason, Visitors
@@ -102,7 +102,7 @@ class VisitorsChoice:
         """A stored run of an earlier release keeps the model that it has delivered."""
         has_only_main = profile_of(self.evaluations.method).tunes_tower or self._model.get("standardise")
         has_one = self._asked or (self._model.get("inner_blocks") and not has_only_main)
-        is_new = releases.VISITOR_COUNTS.is_known_to(self.evaluations.code_version)
+        is_new = not behaviours.lacks_visitor_counts(self.evaluations.code_version)
         return bool(has_one and self._may_choose and (is_new or self._counts))
 
     @property

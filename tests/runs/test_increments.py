@@ -7,7 +7,6 @@ import torch
 
 from quorate.api.functions import read
 from quorate.infra.object_store.blobs import FileBlobs
-from quorate.learning.privacy import fixed_point
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import ConfigError
@@ -98,14 +97,6 @@ def test_masks_do_not_change_the_candidates(images, tmp_path):
     torch.testing.assert_close(
         masked.tensors["all"]["solver.candidates"], plain.tensors["all"]["solver.candidates"], atol=0.01, rtol=0
     )
-
-
-def test_digits_carry_the_sums_of_one_image_and_of_a_million():
-    values = torch.tensor([1e-4, -0.3, 12.5, -8e6], dtype=torch.float64)
-    parts = fixed_point.split(values, 8.0)
-    assert parts.abs().max() <= 8
-    words = fixed_point.quantise(parts, 8.0)
-    torch.testing.assert_close(fixed_point.join(fixed_point.dequantise(3 * words, 8.0)), 3 * values, atol=1e-10, rtol=0)
 
 
 def test_with_masks_every_version_waits_for_all(images, tmp_path):

@@ -13,7 +13,7 @@ from quorate.learning.linear.moments import GRAM
 from quorate.learning.method import ONCE
 from quorate.learning.methods.fedclip import FedClip
 from quorate.learning.methods.lora import FOR_HEAD, FOR_PROBE
-from quorate.orchestrator.experiment import constant_rules
+from quorate.learning.setting import Setting
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
@@ -50,7 +50,7 @@ def images(tmp_path_factory):
     return root
 
 
-def restless(images: Path, folder: Path, method, defaults):
+def restless(images: Path, folder: Path, method):
     """Each task takes a second. One owner misses every other round, one joins late, and one leaves for good."""
     (folder / "trace.json").write_text(json.dumps({"slow-0": 1.9}))
     simulate = {
@@ -59,7 +59,7 @@ def restless(images: Path, folder: Path, method, defaults):
     }
     rounds = {"in_flight": 6, "quorum": 3, "floor": 3, "grace_s": 0.1, "min_updates": 0, "max_staleness": 2}
     document = {
-        "data": {"params": {"root": str(images)}, "partition": "by_domain"}, "method": method, "defaults": defaults,
+        "data": {"params": {"root": str(images)}, "partition": "by_domain"}, "method": method,
         "model": "tiny" if method["name"] == "promptfl" else BACKBONE, "secure_aggregation": True,
         "rounds": rounds | {"versions": 6, "tolerance": 0}, "simulate": simulate, "use_all_labels": False,
         "evaluate": {"every": 0, "final": False},
@@ -67,14 +67,13 @@ def restless(images: Path, folder: Path, method, defaults):
     return read(document, "r", {})
 
 
-@pytest.mark.parametrize("defaults", ["0.4", "0.31"])
 @pytest.mark.parametrize("name", ["narrow", *(pytest.param(name, marks=pytest.mark.slow) for name in METHODS)])
-def test_a_method_hides_each_owner_or_refuses_masks(name, defaults, images, tmp_path, monkeypatch):
+def test_a_method_hides_each_owner_or_refuses_masks(name, images, tmp_path, monkeypatch):
     method = METHODS.get(name, NARROW)
     if not load(FAMILIES["method"], Choice(**method)).traits.trains:
         return
     try:
-        experiment = plan(restless(images, tmp_path, method, defaults)).experiment
+        experiment = plan(restless(images, tmp_path, method)).experiment
     except ConfigError as error:
         assert "secure_aggregation can only add up" in str(error)
         return
@@ -93,17 +92,16 @@ def test_a_method_hides_each_owner_or_refuses_masks(name, defaults, images, tmp_
 
 def test_the_observer_finds_the_leak_of_repeated_means(images, tmp_path, monkeypatch):
     monkeypatch.setattr(Plan, "constants_once", False)
-    monkeypatch.setattr(constant_rules, "check_owners", lambda *_: None)
+    monkeypatch.setattr(Setting, "constants_once", False)
     observer = Observer(monkeypatch)
-    run(restless(images, tmp_path, NARROW, "0.4"), tmp_path)
+    run(restless(images, tmp_path, NARROW), tmp_path)
     assert "mean" in observer.exposed()
 
 
-@pytest.mark.parametrize("defaults", ["0.4", "0.31"])
-def test_all_versions_have_the_moments_of_the_first_sum(defaults, images, tmp_path, monkeypatch):
+def test_all_versions_have_the_moments_of_the_first_sum(images, tmp_path, monkeypatch):
     clients, train = [], FedClip.train
     monkeypatch.setattr(FedClip, "train", lambda self, client: clients.append(client) or train(self, client))
-    outcome = run(restless(images, tmp_path, NARROW, defaults), tmp_path)
+    outcome = run(restless(images, tmp_path, NARROW), tmp_path)
     first = [client.train.x for client in clients if not client.base and client.name != "slow-0"]
     pooled = torch.nn.functional.normalize(torch.cat(first), dim=1)
     for name, expected in {"mean": pooled.mean(dim=0), "deviation": pooled.std(dim=0, correction=0)}.items():

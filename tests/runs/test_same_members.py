@@ -11,7 +11,6 @@ from quorate.orchestrator.engine.modes.same_members import SameMembers
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.storage import keys, sum_members
 from quorate.workers.governance.kept_results import KeptResults
 from tests.support.embedded import run
@@ -247,11 +246,3 @@ def test_a_run_stops_if_the_refusal_of_a_demanding_site_would_expose_it(sites, m
     assert "south had policy.same_members" in outcome.report.reason and not events(outcome.events, "asked")
     sites.troubles, sites.settings = [Trouble("south", "describe", seconds=45.0)], {}
     assert members(sites.run(averaging(secure_aggregation=masks), reopen=True)) == [ALL] * 4
-
-
-@slow
-def test_a_demanding_site_refuses_split_numbers(sites, monkeypatch):
-    monkeypatch.setattr(KeyHolder, "adds_64_bits", lambda _: False)
-    sites.settings = {"south": DEMANDS}
-    outcome = sites.run(logistic())
-    assert "splits its masked numbers" in outcome.report.reason and not members(outcome)

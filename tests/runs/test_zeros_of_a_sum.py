@@ -1,6 +1,5 @@
-"""The zeros at the end of one masked sum show no owner's mean feature. A run says so if older workers leave some."""
+"""The zeros at the end of one masked sum show no owner's mean feature. A stored run says so if it has left some."""
 
-from math import inf
 from unittest.mock import MagicMock
 
 import pytest
@@ -16,11 +15,8 @@ from quorate.orchestrator.storage import run_folder
 from quorate.reports import short_report
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
 from quorate.use.export import _card_privacy
-from quorate.workers.execution import worker
-from tests.support.four_sites import HALFWAY, NARROW, images, joint, sites
-from tests.support.hospitals import Trouble
+from tests.support.four_sites import NARROW, images, joint, sites
 from tests.support.objectives import command
-from tests.support.small_runs import events
 
 __all__ = ["images", "sites"]
 
@@ -115,50 +111,13 @@ def masked(method="logistic", versions=1):
     return joint(secure_aggregation=True, method=method, rounds={"versions": versions, "quorum": 3, "floor": 3})
 
 
-def make_0_38(monkeypatch, older):
-    describe = worker.describe
-
-    def of_0_38(*arguments, **more):
-        description = describe(*arguments, **more)
-        return description.model_copy(update={"release": 38}) if description.site in older else description
-
-    monkeypatch.setattr(worker, "describe", of_0_38)
-
-
 @slow
-@pytest.mark.parametrize(
-    ("method", "older", "named"),
-    [("logistic", ("south", "west"), ("south", "west")), (NARROW, ("west",), ("west",)), ("logistic", (), ()),
-     (HALFWAY, ("west",), ())],
-)  # fmt: skip
-def test_a_run_with_wide_numbers_names_the_sites_that_round_them(sites, monkeypatch, method, older, named):
-    make_0_38(monkeypatch, older)
-    report = sites.run(masked(method)).report
-    warnings = [warning for warning in report.warnings if COARSE_NUMBERS in warning]
-    assert report.status == "finished" and len(warnings) == bool(named)
-    assert all(f"upgrade {', '.join(named)} to Quorate 0.39" in warning for warning in warnings)
-    crowded = report.model_copy(update={"warnings": (*(f"worry {n}" for n in range(30)), *report.warnings)})
-    shown = " ".join(" ".join(short_report.lines(crowded, [], 40)).split())
-    assert (COARSE_NUMBERS in shown) == bool(named)
-
-
-@slow
-@pytest.mark.parametrize(("version", "is_named"), [(0, True), (1, False)])
-def test_a_late_site_that_rounds_is_named_only_while_the_sums_have_64_bits(sites, monkeypatch, version, is_named):
-    make_0_38(monkeypatch, ("south",))
-    away = Trouble("south", "describe", 0, inf)
-    sites.troubles = [away]
-    sites.seconds = dict.fromkeys(("east", "north", "west"), 10)
-
-    def let_south_join(event):
-        if (event.event, event.version) == ("asked", version):
-            away.until = 0
-
-    outcome = sites.run(masked(NARROW, versions=3), watch=let_south_join)
-    (joined,) = events(outcome.events, "joined")
-    warnings = [warning for warning in outcome.report.warnings if COARSE_NUMBERS in warning]
-    assert (outcome.report.status, joined.version, len(warnings)) == ("finished", version, is_named)
-    assert all("upgrade south to Quorate 0.39" in warning for warning in warnings)
+def test_a_stored_warning_of_rounded_numbers_is_shown_among_many(sites):
+    report = sites.run(masked()).report
+    assert report.status == "finished" and not any(COARSE_NUMBERS in warning for warning in report.warnings)
+    stored = f"this run gets rounded numbers from older workers, so {COARSE_NUMBERS}"
+    crowded = report.model_copy(update={"warnings": (*(f"worry {n}" for n in range(30)), stored)})
+    assert COARSE_NUMBERS in " ".join(" ".join(short_report.lines(crowded, [], 40)).split())
 
 
 @pytest.mark.parametrize(

@@ -9,9 +9,8 @@ import pytest
 import torch
 
 from quorate.learning.linear import admm
-from quorate.learning.privacy import clipping, fixed_point, last_bits
+from quorate.learning.privacy import clipping, last_bits
 from quorate.learning.privacy.share import STAMP
-from quorate.learning.privacy.wide import is_wide
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.privacy.protected_update import Protect
 
@@ -63,12 +62,13 @@ def integers_of(protect, update, kept):
 
 def masked_tensors(protect, update, kept, images=1):
     """The same for each tensor."""
-    protection = protect.task.protection
+    scale = protect.scale(update)
     found = []
     for name, integers in _by_name(protect, update, integers_of(protect, update, kept)):
         numbers, places = np.unique(update[name].double().numpy(), return_index=True)
         places = places[(numbers != numbers.round()) & ~_is_exact_sum(name, update[name], places)]
-        found.append(Masked(name, protect.task.base, protection.bits, protect.step(name), images, integers[places]))
+        step = protect.step(scale, name)
+        found.append(Masked(name, protect.task.base, 64 if scale else 32, step, images, integers[places]))
     return found
 
 
@@ -79,17 +79,15 @@ def _is_exact_sum(name, tensor, places):
 
 
 def _by_name(protect, update, integers):
-    protection, privacy = protect.task.protection, protect.experiment.privacy
+    privacy = protect.experiment.privacy
     sizes = {name: tensor.numel() for name, tensor in update.items()}
     sizes |= {STAMP: 1} if protect.share else {}
     sizes |= {clipping.UNCLIPPED: 1} if privacy and privacy.adaptive_clip else {}
-    can_split = protection.bits == 32 and not (protection.packing or privacy)
     for name in sorted(sizes):
-        digits = 3 if can_split and is_wide(name, incremental=protect.incremental) else 1
-        own, integers = np.split(integers, [digits * sizes[name]])
+        own, integers = np.split(integers, [sizes[name]])
         if name in update:
-            yield name, fixed_point.LEVELS ** np.arange(digits)[::-1] @ own.reshape(digits, -1)
-    assert protection.packing or not len(integers)
+            yield name, own
+    assert not len(integers)
 
 
 def unguarded_tensors(protect, update, kept, images=1):

@@ -11,7 +11,7 @@ from quorate.learning.method import ONCE
 from quorate.learning.privacy import last_bits
 from quorate.learning.privacy.share import Share
 from quorate.schemas.messages import Task
-from quorate.schemas.privacy import Packing, Protection
+from quorate.schemas.privacy import Protection
 from quorate.workers.privacy.protected_update import Protect
 from tests.support.last_bits import integers_of, masked_tensors, patterned, unguarded_tensors
 from tests.support.protected_round import BLOB
@@ -19,11 +19,9 @@ from tests.support.toys import experiment
 
 NAME, STEP = ONCE + "x", 2.0**-37
 PATHS = {
-    "64 bits": {"bits": 64},
-    "64 bits, incremental": {"bits": 64, "incremental": True},
-    "64 bits, running sum": {"bits": 64, "share": Share(0, 1.5, replaces=False)},
-    "digits": {},
-    "packing": {"incremental": True, "packing": Packing(owners=3, images=10, once=(NAME,))},
+    "64 bits": {},
+    "64 bits, incremental": {"incremental": True},
+    "64 bits, running sum": {"share": Share(0, 1.5, replaces=False)},
     "32 bits": {"name": "x"},
     "32 bits, running sum": {"name": "x", "share": Share(0, 1.5, replaces=False)},
     "privacy": {"name": "x", "privacy": {"epsilon": 3}, "clip": 128.0},
@@ -72,7 +70,7 @@ COARSE = {
 @pytest.mark.parametrize("kind", COARSE)
 def test_values_show_how_coarse_a_tensor_is_and_it_moves_little(kind):
     tensor, precision = COARSE[kind]
-    protect, name = protect_for(bits=64)
+    protect, name = protect_for()
     assert patterned(unguarded_tensors(protect, {name: tensor}, {}))
     assert not patterned(masked_tensors(protect, {name: tensor}, {}))
     result, coarse = filled(tensor)
@@ -114,4 +112,4 @@ def test_a_private_update_keeps_the_bound_on_its_norm():
     protect, name = protect_for(name="x", privacy={"epsilon": 3}, clip=1.0)
     for seed in range(20):
         tensor = torch.nn.functional.normalize(normal(200, seed=seed), dim=0).bfloat16()
-        assert 0.99 < np.linalg.norm(integers_of(protect, {name: tensor}, {}) * protect.step(name)) <= 1
+        assert 0.99 < np.linalg.norm(integers_of(protect, {name: tensor}, {}) * protect.step(None, name)) <= 1

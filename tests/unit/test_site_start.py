@@ -41,7 +41,6 @@ POLICIES = [
     ("inner_blocks", {"inner_blocks": False}, {}, "was false"),
     ("cross_validation", {"cross_validation": False}, {}, "was false"),
     ("share_lone_labels", {}, {"share_lone_labels": True}, "was false"),
-    ("split_numbers", {"split_numbers": False}, {}, "was false"),
 ]
 WEAKENINGS = [
     *((f"policy.{key}", {"policy": strict}, {"policy": weak}, says) for key, strict, weak, says in POLICIES),

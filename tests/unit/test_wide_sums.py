@@ -9,7 +9,6 @@ import torch
 from quorate.compute.tensors import generator
 from quorate.learning.method import ONCE
 from quorate.learning.privacy import masks
-from quorate.learning.privacy.packing import MAX_ERROR
 from quorate.learning.privacy.share import Share
 from quorate.learning.privacy.wide import WideScale
 from quorate.orchestrator.privacy.key_holder import KeyHolder
@@ -18,7 +17,7 @@ from quorate.orchestrator.privacy.key_holder_server import answer
 from quorate.orchestrator.privacy.masked_sum import unmasked_sum
 from quorate.schemas.errors import CodecError, MaskRefused
 from quorate.schemas.messages import Task
-from quorate.schemas.privacy import MAX_SUMMANDS, MaskRequest, Packing, Protection, SealedSeed, Terms
+from quorate.schemas.privacy import MAX_SUMMANDS, MaskRequest, Protection, SealedSeed, Terms
 from quorate.workers.privacy.protected_update import MASKED, Protect, mask_terms
 from tests.support.protected_round import BLOB
 from tests.support.toys import experiment
@@ -37,18 +36,18 @@ def masked(scale):
     return experiment(secure_aggregation={"max_value": scale.max_value}, rounds={"quorum": 3, "floor": 3})
 
 
-def send(holder, client, update, scale, *, bits=64, packing=None):
-    protection = Protection(public_key=holder.public_key(), bits=bits, packing=packing, weight_unit=scale.weight_unit)
+def send(holder, client, update, scale):
+    protection = Protection(public_key=holder.public_key(), weight_unit=scale.weight_unit)
     task = Task(run="r", task_id="t", kind="train", base=0, deadline_s=1, seed=0, setting=BLOB, protection=protection)
     share = Share(0, 1.0, replaces=False) if scale.weight_unit else None
     protect = Protect(masked(scale), task, client, incremental=scale.incremental, once=scale.once, share=share)
     return client, "t", protect.on_client(update, {}, generator(0))[0]
 
 
-def unmasked(holder, updates, scale, *, bits=64, packing=None):
+def unmasked(holder, updates, scale):
     """All that the coordinator learns of these updates."""
-    sent = [send(holder, f"c{n}", update, scale, bits=bits, packing=packing) for n, update in enumerate(updates)]
-    terms = mask_terms(masked(scale), "r", len(sent[0][2][MASKED]), scale if bits == 64 else packing)
+    sent = [send(holder, f"c{n}", update, scale) for n, update in enumerate(updates)]
+    terms = mask_terms(masked(scale), "r", len(sent[0][2][MASKED]), scale)
     return unmasked_sum(sent, terms, holder)
 
 
@@ -76,14 +75,11 @@ def test_carries_and_signs_leave_no_trace(holder, kind, monkeypatch):
         assert unmasked(asked, updates, SUMS).tobytes() == np.array(total, dtype="<i8").tobytes()
 
 
-@pytest.mark.parametrize(
-    ("scale", "older"), [(SUMS, None), (SUMS, Packing(owners=3, images=100)), (MEANS, None), (SHARES, None)]
-)
-def test_two_divisions_of_a_total_give_the_same_bytes_unless_numbers_are_split(holder, scale, older):
+@pytest.mark.parametrize("scale", [SUMS, MEANS, SHARES])
+def test_two_divisions_of_a_total_give_the_same_bytes(holder, scale):
     total = {name: torch.arange(-50, 50).view(4, 25) for name in ("gram", "weight", MOMENTS)}
     divisions = [divided(total, scale, seed) for seed in (1, 2)]
     assert len({unmasked(holder, updates, scale).tobytes() for updates in divisions}) == 1
-    assert len({unmasked(holder, updates, scale, bits=32, packing=older).tobytes() for updates in divisions}) == 2
 
 
 def test_the_sum_does_not_tell_owners_with_a_look_of_their_own_from_mixed_ones(holder):
@@ -95,9 +91,6 @@ def test_the_sum_does_not_tell_owners_with_a_look_of_their_own_from_mixed_ones(h
     )  # the products are whole steps of it, and need no rounding
     apart, mixed = ([{"gram": x.T @ x} for x in own] for own in (features, features.transpose(0, 1).reshape(3, 99, 16)))
     assert unmasked(holder, apart, scale).tobytes() == unmasked(holder, mixed, scale).tobytes()
-    packed = {"bits": 32, "packing": Packing(owners=3, images=99, once=SUMS.once)}
-    coarse = [unmasked(holder, updates, SUMS, **packed)[16 * 16 :].tobytes() for updates in (apart, mixed)]
-    assert coarse[0] != coarse[1]
 
 
 def test_a_mask_covers_all_64_bits_of_every_number(holder):
@@ -113,7 +106,7 @@ def test_the_largest_values_of_the_most_owners_fit_and_larger_ones_are_not_sent(
     assert torch.equal(total[name], MAX_SUMMANDS * update[name].double())
     for value in 1.01 * update[name]:
         with pytest.raises(CodecError, match="max_value"):
-            send(holder, "a", {name: value}, scale)
+            send(holder, "a", {MOMENTS: torch.zeros(1), name: value}, scale)
 
 
 @pytest.mark.parametrize("max_value", [1e-6, 8.0])
@@ -123,7 +116,7 @@ def test_one_scale_suits_tiny_and_huge_owners(holder, images, max_value):
     drawn = images * torch.rand(1000, dtype=torch.float64, generator=generator(0))
     update = {"gram": drawn, "products": -200 * drawn, "empty": drawn[:0]}
     total = scale.total(unmasked(holder, [update] * 3, scale), update, 3)
-    torch.testing.assert_close(total, {name: 3 * t for name, t in update.items()}, atol=3 * MAX_ERROR, rtol=0)
+    torch.testing.assert_close(total, {name: 3 * t for name, t in update.items()}, atol=3 * 2.0**-24, rtol=0)
 
 
 def test_rounding_errors_do_not_add_up():
@@ -166,6 +159,6 @@ def test_the_key_holder_answers_for_a_seed_at_one_width(holder, widths):
         holder.sum_masks(MaskRequest(terms=second, seeds=tuple(sealed_for(holder, second))))
 
 
-def test_messages_about_32_bits_have_no_field_that_older_releases_lack():
+def test_the_terms_and_questions_of_32_bits_keep_the_form_that_stored_seeds_and_answers_hash():
     assert mask_terms(masked(MEANS), "r", 4).model_dump().keys() == {"run", "length", "threshold"}
     assert Protection().model_dump().keys() == {"clip", "noise_multiplier", "public_key"}

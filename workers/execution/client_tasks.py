@@ -16,7 +16,7 @@ import structlog
 
 from quorate.compute.device import CPU
 from quorate.compute.lasting_threads import MOST_IMAGES, side_by_side
-from quorate.compute.tensors import Tensors, generator, on_device, size
+from quorate.compute.tensors import generator, on_device, size
 from quorate.data.encoding.augmentation import Augmentation
 from quorate.data.encoding.half_features import dense
 from quorate.data.encoding.lazy_images import augmented
@@ -39,10 +39,8 @@ from quorate.learning.pipeline import (
     read_label,
     write_update,
 )
-from quorate.learning.privacy.packing import check_packing
 from quorate.learning.privacy.share import REPLACES, Share
 from quorate.learning.privacy.units import training_groups, training_hash
-from quorate.learning.privacy.wide import has_wide_numbers
 from quorate.learning.training import one_thread
 from quorate.learning.update_stack import Row, read_labels, write_stack
 from quorate.schemas.base import derive
@@ -97,15 +95,11 @@ class ClientTask(TaskInputs):
         experiment = self.setting.experiment
         if self.resources.site and experiment.unit_privacy and (experiment.transforms or not self.method.traits.clips):
             raise Refused("privacy per image or group needs a method that clips each, and no transforms")
-        if self.sent.uses_half:  # no refusal, so that the site still gets the early model
-            message = "a second masked sum of constants would expose the late sites, so this site trains no early model"
-            raise ConfigError(message, hint="upgrade the coordinator, and start a new run")
         if self.task.portion and experiment.privacy:  # a repeated question must get the same answer
             raise Refused("a private run keeps whole tasks")
         if self.task.stacked and self.resources.site:  # a stack would pass by the site's protections
             raise Refused("a site uploads each update by itself")
         form = self.method.form(self.incoming)
-        self._admit_split_numbers(form)
         update_bytes = expected_size(form, self._encoding[0])
         self.blobs.check_upload(len(self.task.clients) * update_bytes)
         slots, count = self.task.clients, 1 if self.method._gets_chunks else BATCH_OF.get(self.device.type, BATCH)
@@ -272,7 +266,6 @@ class ClientTask(TaskInputs):
             share = self._share(ready, update.weight)
             if share and share.replaces:
                 ready = replace(ready, metrics=ready.metrics | {REPLACES: 1.0})
-            self._admit_split_numbers(update.tensors)  # the model that was sent need not show them
             transforms = [*transforms, self._protect(ready, share)]
         encoded = encode_update(ready.client, update, private=ready.private, codec=codec, transforms=transforms)
         private = self.private.write(self.task.run, ready.slot, encoded.private)
@@ -286,21 +279,13 @@ class ClientTask(TaskInputs):
             raise
 
     def _protect(self, ready: Ready, share: Share | None) -> Protect:
-        """The last transform of a protected update. Raises CodecError."""
+        """The last transform of a protected update."""
         traits = self.method.traits
-        if self.task.protection and (packing := self.task.protection.packing):
-            check_packing(packing, len(ready.client.train), traits.once)
         return Protect(
             self.setting.experiment, self.task, ready.slot.client, self._enrolment,
             incremental=traits.incremental, once=traits.once, answers=self._answers(ready.slot), share=share,
             on_coarse=partial(coarse_plugins.warn, self.task.run, self.setting.experiment),
         )  # fmt: skip
-
-    def _admit_split_numbers(self, tensors: Tensors) -> None:
-        """Ask a site's gate if the task's masks are too narrow for an update with these tensors. Raises Refused."""
-        is_wide = has_wide_numbers(self.setting.experiment, tensors, incremental=self.method.traits.incremental)
-        if is_wide and self.gate and self.task.protection and self.task.protection.bits == 32:
-            self.gate.admit_split_numbers()
 
     def _send(self, slot: ClientSlot, data: bytes, label: Label) -> ClientResult:
         """An earlier attempt may have died between its upload and its report. What it uploaded counts."""

@@ -79,7 +79,6 @@ POLICY_IS_WEAKER: dict[str, Callable[[Policy, Policy], bool]] = {
     "inner_blocks": lambda old, new: new.inner_blocks and not old.inner_blocks,
     "cross_validation": lambda old, new: new.cross_validation and not old.cross_validation,
     "share_lone_labels": lambda old, new: new.share_lone_labels and not old.share_lone_labels,
-    "split_numbers": lambda old, new: new.split_numbers and not old.split_numbers,
 }
 """For each key of the policy: whether the new policy demands less there. Exact accounting lets more runs fit."""
 

@@ -17,7 +17,6 @@ import structlog
 from quorate.infra.formats.safetensors_header import read_header
 from quorate.infra.settings import require_extra
 from quorate.infra.state_store.stream import Author, Entry, StreamWriter
-from quorate.schemas import releases
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ApprovalPending, LedgerError, Refused
 from quorate.schemas.experiment import Experiment, SiteData
@@ -62,7 +61,6 @@ class Gate:
     def begin(self, task: Header | None) -> None:
         """Turn to a new task; None if it cannot be read. Nothing may be uploaded until it is admitted."""
         self.sent: list[SentRecord] = []
-        self._splits_numbers = False
         self._facts: dict[str, Any] = {}
         self._admitted: Experiment | None = None
         self._labelled: set[str] = set()  # the metrics that have left in the labels of this task's updates
@@ -126,17 +124,6 @@ class Gate:
         if self._experiment.method_profile.sums_validation_images:
             refusals.raise_first(refusals.of_validation_sums(self.site.policy, owners))
 
-    def admit_split_numbers(self) -> None:
-        """Check a task whose masked numbers would leave in parts, and warn once per run. Raises Refused."""
-        refusals.raise_first(refusals.of_split_numbers(self.site.policy))
-        if not (self._splits_numbers or self._ledger.has_split_numbers(self._task.run)):
-            log.warning(
-                "this run splits its masked numbers, so the coordinator can estimate this site's mean feature",
-                reason=f"the coordinator, the key holder or a site was older than {releases.WIDE_SUMS.release}",
-                hint="to refuse such runs, set policy.split_numbers: false in site.yaml",
-            )
-        self._splits_numbers = True
-
     def allowed_part(self, message: Message) -> Message:
         """The part of a message about the current task that may leave."""
         experiment = self._admitted.model_dump(mode="json") if self._admitted else {}
@@ -154,8 +141,7 @@ class Gate:
         tensors, label = read_header(data)
         epsilon = experiment.privacy.epsilon if experiment.privacy else None
         charge = {"epsilon": epsilon, **self._release_in(data)}
-        masks = {"masked": tensors == MASKED_TENSORS, "split_numbers": self._splits_numbers}
-        record = self._line(what, key, data, content=label, **masks, **charge)
+        record = self._line(what, key, data, content=label, masked=tensors == MASKED_TENSORS, **charge)
         self._ledger.append(record, partial(self._check_update, record))  # another run may have been faster
         self.sent.append(record)
         self._labelled.update(json.loads(label.get("metrics", "{}")))

@@ -13,7 +13,6 @@ from pydantic import ValidationError
 
 from quorate.data.label_matrix import label_matrix
 from quorate.learning.privacy.accounting import cost_of
-from quorate.schemas import releases
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import Experiment, SiteData
@@ -22,7 +21,7 @@ from quorate.schemas.messages import Task
 from quorate.schemas.objective import ABSENT, UNKNOWN
 from quorate.schemas.policy import Policy
 from quorate.schemas.presets import has_narrow_preset
-from quorate.schemas.privacy import SPLIT_NUMBERS, Enrolment, Privacy
+from quorate.schemas.privacy import Enrolment, Privacy
 from quorate.schemas.site_records import SentRecord
 from quorate.schemas.site_terms import ENROL_AGAIN, rounded_down
 from quorate.schemas.validation_errors import shorten
@@ -130,13 +129,6 @@ def _lacking_budget(policy: Policy, left: float, needed: float) -> Refused:
     return Refused(message, hint="lower privacy.epsilon" if left else "")
 
 
-def of_split_numbers(policy: Policy) -> Iterator[Refused]:
-    """The rule for a task whose masked numbers would leave in parts."""
-    if policy.same_members or not policy.split_numbers:
-        hint = f"upgrade all parties to Quorate {releases.FULL_PRECISION.release}, and start a new run"
-        yield Refused(f"this site's policy does not allow a run that {SPLIT_NUMBERS}", hint=hint)
-
-
 def of_clients(site: SiteData, clients: Iterable[str]) -> Iterator[Refused]:
     """An enrolled site needs a token for each client that trains."""
     if site.key_holder:
@@ -189,7 +181,7 @@ def _of_enrolment(enrolment: Enrolment, task: Task, experiment: Experiment) -> I
 def _of_members(notice: Notice, experiment: Experiment) -> Iterator[Refused]:
     """The floor is sealed with each seed as its threshold. So the key holder unmasks no sum that lacks a member."""
     if not 0 < notice.members <= experiment.rounds.floor:
-        hint = "start a new run while it is online, with a coordinator of release 0.38 or later"
+        hint = "start a new run while it is online"
         yield Refused("this site demands the same members in every sum", hint=hint)
     for exposure in notice.foreseen:
         yield Refused(f"this site has policy.same_members, but {exposure}", hint="change that, or ask its owner")

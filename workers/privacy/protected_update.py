@@ -1,7 +1,7 @@
 """What a client does to its update in a run with differential privacy or secure aggregation."""
 
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import astuple, dataclass
 from functools import partial
 from math import sqrt
@@ -11,23 +11,19 @@ import torch
 from quorate.compute.tensors import Tensors, flatten, is_finite, unflatten
 from quorate.learning.pipeline import Transform
 from quorate.learning.privacy import clipping, fixed_point, last_bits, masks, noise
-from quorate.learning.privacy.packing import Packer
 from quorate.learning.privacy.share import Share
-from quorate.learning.privacy.wide import WideScale, is_wide
+from quorate.learning.privacy.wide import WideScale, has_wide_numbers
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Task
-from quorate.schemas.privacy import Enrolment, Packing, Protection, SealedSeed, Terms
+from quorate.schemas.privacy import Enrolment, Protection, SealedSeed, Terms
 from quorate.workers.privacy.answers import Answers
 
 MASKED, SEALED = "masked", "sealed_seed"
 """The two tensors of a masked update, both int32. An integer of 64 bits takes two words."""
 WORDS, SEED = "words", "seed"
 """What a site records of a masked answer."""
-
-Scale = WideScale | Packing | None
-"""What masked words stand for; None if each is a number or a digit."""
 
 STEPS_PER_SIGMA = 64
 """How finely a sum over images is rounded after it got its noise. The rounding then only acts as more noise.
@@ -61,16 +57,13 @@ class Protect(Transform):
             raise CodecError("the update is not finite", hint="lower the method's lr")
         if self.experiment.unit_privacy:  # the noise fills the last bits; other bits would add to the sensitivity
             return self._answer(tensors), {}
+        scale = self.scale(tensors)
         if self.experiment.secure_aggregation:  # before any path makes integers, and before the norm is clipped
-            tensors, coarse = last_bits.filled(tensors, self.step, self.client)
+            tensors, coarse = last_bits.filled(tensors, partial(self.step, scale), self.client)
             if coarse:
                 self.on_coarse(coarse)
-        scale = self._scale
-        if isinstance(scale, WideScale):
-            return self._wide(tensors, kept, scale)
         if scale:
-            words, owed = Packer(scale).words(tensors, kept)
-            return self._masked(words, secrets.token_bytes(masks.SEED_BYTES), scale), owed
+            return self._wide(tensors, kept, scale)
         share: Tensors = {}
         if privacy := self.experiment.privacy:
             tensors = clipping.to_contribution(tensors, self._protection.clip, privacy.adaptive_clip)
@@ -80,24 +73,20 @@ class Protect(Transform):
             tensors = self._masked(self._quantised(tensors), secrets.token_bytes(masks.SEED_BYTES))
         return tensors, share
 
-    def step(self, name: str) -> float:
+    def step(self, scale: WideScale | None, name: str) -> float:
         """Return what the masked integer 1 stands for in a tensor of the update, before it is weighted or clipped."""
         step = max_value(self.experiment, self._protection.noise_multiplier) / fixed_point.LEVELS
         if self.experiment.privacy:
             return step * self._protection.clip
-        if scale := self._scale:
-            step = (scale if isinstance(scale, WideScale) else Packer(scale)).step(name)
-        elif is_wide(name, incremental=self.incremental):
-            step *= fixed_point.PLACES[-1]
+        if scale:
+            step = scale.step(name)
         return step / self.share.factor if self.share and self.share.factor else step
 
-    @property
-    def _scale(self) -> Scale:
-        if not self.experiment.secure_aggregation:
+    def scale(self, names: Iterable[str]) -> WideScale | None:
+        """Return the scale of an update with these tensors; None unless it needs masked integers of 64 bits."""
+        if not has_wide_numbers(self.experiment, names, incremental=self.incremental):
             return None
-        if self._protection.bits == 64 and not self.experiment.privacy:
-            return WideScale(max_value(self.experiment, 0), self.incremental, self.once, self._protection.weight_unit)
-        return self._protection.packing if self.incremental else None
+        return WideScale(max_value(self.experiment, 0), self.incremental, self.once, self._protection.weight_unit)
 
     def _wide(self, update: Tensors, kept: Tensors, scale: WideScale) -> tuple[Tensors, Tensors]:
         """The masked update in 64 bits, and what the owner keeps for the next one. Raises CodecError."""
@@ -112,12 +101,11 @@ class Protect(Transform):
     def _summand(self, update: Tensors, kept: Tensors) -> tuple[Tensors, Tensors]:
         """Without privacy: what goes under a mask of 32 bits, and the share of a running sum. Raises CodecError."""
         largest, share = max_value(self.experiment, 0), dict[str, torch.Tensor]()
-        wide = {name for name in update if is_wide(name, incremental=self.incremental)}
-        if any((t.abs() > largest * (fixed_point.LEVELS if name in wide else 1)).any() for name, t in update.items()):
+        if any((t.abs() > largest).any() for t in update.values()):
             raise CodecError(f"the update has a value above {largest:g}", hint="raise secure_aggregation.max_value")
         if self.share:
             update, share = self.share.change(update, kept, largest / fixed_point.LEVELS)
-        return update | {name: fixed_point.split(update[name], largest) for name in wide}, share
+        return update, share
 
     def _answer(self, sums: Tensors) -> Tensors:
         """Sums that the method has clipped, with noise. A site that is asked the same again repeats its answer.
@@ -154,7 +142,7 @@ class Protect(Transform):
             vector += noise.gaussian(len(vector), std)
         return fixed_point.quantise(vector, largest)
 
-    def _masked(self, integers: masks.Summand, seed: bytes, scale: Scale = None) -> Tensors:
+    def _masked(self, integers: masks.Summand, seed: bytes, scale: WideScale | None = None) -> Tensors:
         """The tensors to send. It overwrites the integers."""
         public_key = self._protection.public_key
         token = _token(self.enrolment, self.client)
@@ -178,17 +166,15 @@ def trial_seed(experiment: Experiment, task: Task, client: str, enrolment: Enrol
     return SealedSeed(client=client, task_id=task.task_id, sealed=sealed.hex())
 
 
-def mask_terms(experiment: Experiment, run: str, length: int, scale: Scale = None) -> Terms:
+def mask_terms(experiment: Experiment, run: str, length: int, scale: WideScale | None = None) -> Terms:
     """The terms on which the masks of a run may be removed. length: of an update, in 32-bit words.
 
     The key holder adds only updates of the same scale. Otherwise an orchestrator could name such a coarse one to all
-    owners but one that they send zeros. A packing becomes a part of the run's name, which any release checks.
+    owners but one that they send zeros.
     """
-    if isinstance(scale, WideScale):
+    if scale:
         hashed = digest(canonical(astuple(scale)))
         return Terms(run=run, length=length // 2, threshold=experiment.rounds.floor, bits=64, scale=hashed)
-    if scale:
-        run = f"{run[:31]}.{digest(canonical([run, scale.model_dump()]))[:32]}"
     return Terms(run=run, length=length, threshold=experiment.rounds.floor, noised=bool(experiment.unit_privacy))
 
 

@@ -27,7 +27,7 @@ def failed_task(state: RunState, failure: TaskFailure) -> OpenTask | None:
 def rejection(state: RunState, task: OpenTask, result: ClientResult) -> Rejected | None:
     """Return why an update does not count; None if only its content can speak against it."""
     client = result.client
-    if state.has_last_version():
+    if state.has_last_version() or state.deleted_behaviour:
         return Rejected(reason="run over", detail="the last version is committed")
     if (client, task.base, task.group) in state.seen:
         return Rejected(reason="counted", detail=f"{client} has counted for version {task.base}")

@@ -10,7 +10,7 @@ from quorate.orchestrator.engine.core.mode import Objection
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.causes import Cause, classify
-from quorate.schemas.errors import QuorumError
+from quorate.schemas.errors import CannotResume, QuorumError
 from quorate.schemas.run_records import LedgerEntry
 
 NAMED = 8
@@ -99,6 +99,13 @@ def failed_new_start(state: RunState, cause: str) -> QuorumError:
     early = state.first_version - 1
     hint = f"its early model is {run}@{early}" if early else ""
     return QuorumError(f"run {run}: its new start has made no version, because {cause}", hint=hint)
+
+
+def cannot_resume(state: RunState, cause: str) -> CannotResume:
+    """Return the error for a stored run that can make no more versions, and whose current one is untrained."""
+    run = state.rules.run
+    early = f"its early model is {run}@{state.version - 1}" if state.version > 1 else "it has no model yet"
+    return CannotResume(f"run {run} cannot go on: {cause}", hint=f"{early}; start a new run")
 
 
 def without_model(state: RunState, cause: str) -> QuorumError:

@@ -48,10 +48,14 @@ class Fact:
 
 @dataclass(frozen=True)
 class Loaded(Fact):
-    """A new state goes on from this commit. invites_again: also ask the sites that have refused or were offline."""
+    """A new state goes on from this commit. invites_again: also ask the sites that have refused or were offline.
+
+    deleted_behaviour: as in `RunState`.
+    """
 
     commit: Commit
     invites_again: bool = False
+    deleted_behaviour: str = ""
 
 
 @dataclass(frozen=True)

@@ -113,6 +113,7 @@ class RunState:
     restart: Restart | None = None
     stop: Reason | None = None  # why the current version is the last one
     must_finish: bool = field(default=False, compare=False)  # an operator has run `quorate finish`
+    deleted_behaviour: str = field(default="", compare=False)  # what a stored run would need for another version
 
     # Tasks, by their ids.
     seq: int = 0

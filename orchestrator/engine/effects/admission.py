@@ -174,7 +174,7 @@ class Admission:
         """The form of an update and its largest size. They are worked out once for all clients of a manifest."""
         if is_first not in self._forms:
             form = update_form(self.plan.method, model, is_first=is_first)
-            self._forms[is_first] = form, largest(self.protected.widened(form) if self.protected else form)
+            self._forms[is_first] = form, largest(form)
         return self._forms[is_first]
 
     def _update_bytes(self, task: OpenTask, result: ClientResult) -> int:

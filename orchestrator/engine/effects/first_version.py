@@ -7,12 +7,13 @@ from dataclasses import replace
 from quorate.learning.method import State
 from quorate.orchestrator.engine.core.descriptions import CheckedDescriptions, classes_of
 from quorate.orchestrator.engine.core.start import start_of
-from quorate.orchestrator.engine.effects import running_sum, sum_width
+from quorate.orchestrator.engine.effects import running_sum
 from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.engine.effects.continuation import Continuation
 from quorate.orchestrator.engine.effects.events import described_facts, first_warnings
 from quorate.orchestrator.engine.effects.first_estimate import checked_estimate
 from quorate.orchestrator.engine.effects.first_state import read_first_state
+from quorate.orchestrator.engine.effects.increments import with_width
 from quorate.orchestrator.experiment import fold_rules, label_rules, masked_folds, starting_model
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.experiment.renamed_classes import Renames
@@ -167,9 +168,7 @@ def prepare_sums(context: Context, model: State) -> State:
     descriptions = context.state.descriptions
     key_holder = context.runtime.key_holder
     model = replace(model, server=model.server | running_sum.first_tensors(plan, descriptions))
-    model, warning = sum_width.choose(plan, model, descriptions, key_holder)
-    if warning:
-        context.warn(warning)
+    model = with_width(plan, model)
     with failing_the_run(context):  # the key holder may not take updates of this size
         if text := checked_estimate(plan, model, descriptions, key_holder):
             context.note(text)

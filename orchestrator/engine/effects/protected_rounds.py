@@ -7,7 +7,6 @@ import json
 from collections.abc import Callable, Collection, Iterable
 from contextlib import AbstractContextManager
 from dataclasses import replace
-from functools import cached_property
 from math import sqrt
 from statistics import fmean
 
@@ -19,12 +18,11 @@ from quorate.learning.method import ONCE, State
 from quorate.learning.pipeline import Codec
 from quorate.learning.privacy import fixed_point
 from quorate.learning.privacy.share import STAMP
-from quorate.learning.privacy.wide import WideScale, is_wide
+from quorate.learning.privacy.wide import WideScale
 from quorate.orchestrator.engine.core.admission import TOO_LATE
 from quorate.orchestrator.engine.core.facts import Voided
-from quorate.orchestrator.engine.effects import sum_width
 from quorate.orchestrator.engine.effects.context import Context
-from quorate.orchestrator.engine.effects.increments import update_form
+from quorate.orchestrator.engine.effects.increments import needs_64_bits, update_form, with_width
 from quorate.orchestrator.engine.effects.running_sum import (
     COARSE,
     OLD_UNIT,
@@ -36,17 +34,16 @@ from quorate.orchestrator.engine.effects.running_sum import (
 )
 from quorate.orchestrator.engine.effects.update_checks import admit
 from quorate.orchestrator.experiment.straggler_policy import Reason
-from quorate.orchestrator.privacy import key_holder_client, packing_rule
-from quorate.orchestrator.privacy.masked_sum import WIDTH, MaskedCodec, Sent, width_of
+from quorate.orchestrator.privacy import key_holder_client
+from quorate.orchestrator.privacy.masked_sum import MaskedCodec, Sent
 from quorate.orchestrator.privacy.mechanism import Mechanism
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import LARGEST, Commits, put_once
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import AggregationError, MaskRefused, RunFailed
-from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ClientResult, Rejected
-from quorate.schemas.privacy import Packing, Protection
+from quorate.schemas.privacy import WIDTH, Protection
 from quorate.schemas.run_records import Accepted, OpenTask
 
 MAX_SKIPPED = 5
@@ -96,7 +93,6 @@ class ProtectedRounds:
         self.blobs = runtime.blobs
         self.skipped = 0
         self.has_warned_of_rounding = False
-        self.has_split_numbers = False
         self.running_sum: RunningSum | None = None
         if masked and masked.running_sum:
             read_model = Commits(lease.run, self.blobs).get_model
@@ -112,8 +108,6 @@ class ProtectedRounds:
     def protection(self, clients: Collection[str] = ()) -> Protection:
         """What a training task tells these clients now."""
         protection = self.mechanism.protection(self.context.model.server)
-        if not clients:  # an older site must be able to read its invitation
-            protection = protection.model_copy(update={"bits": 32})
         if self.running_sum is None:
             return protection
         in_sum = tuple(client for client in clients if client in self.state.latest)
@@ -124,18 +118,15 @@ class ProtectedRounds:
         if rejected := self._rejection(result, task):
             return rejected
         client = result.client
-        packing = self._packing
-        if packing and len(self.state.accepted_clients()) >= packing.owners:  # a site was added during round 1
-            return Rejected(reason="counted", detail=f"the sum has room for {packing.owners} owners")
-        scale = self._wide_scale or packing
-        form = self.mechanism.sent_form(self._stamped(form) if scale else self.widened(form), scale)
+        scale = self._wide_scale
+        form = self.mechanism.sent_form(self._stamped(form), scale)
         sent = admit(result, task, self.lease.run, form=form, blobs=self.blobs, codec=self.codec, dtype=self.dtype)
         if isinstance(sent, Rejected) or self.only_replays:
             return sent
         return self.mechanism.rejection(client, task.task_id, sent, scale) or sent
 
     def _rejection(self, result: ClientResult, task: OpenTask) -> Rejected | None:
-        if self.state.version > task.base == self.state.first_version and self._has_constants_once:
+        if self.state.version > task.base == self.state.first_version and self.plan.constants_once:
             return TOO_LATE
         if self.running_sum:
             return self.running_sum.rejection(task, result)
@@ -152,11 +143,10 @@ class ProtectedRounds:
         before = replace(before, server={name: t for name, t in before.server.items() if not name.startswith(SUM)})
         self.mechanism.received = 0
         self.revealed = ()
-        self._note_split_numbers()
         try:
             if self.mechanism.key_holder and (self.mechanism.client_noise or self._sums_constants):
                 self._unmask_once(counted)
-            with self.lease.keep_alive(len(counted) * size(self.widened(form))):
+            with self.lease.keep_alive(len(counted) * size(form) * (2 if self._wide_scale else 1)):
                 step, changed = self._step(counted, read, form)
         except MaskRefused as e:
             self._skip(e.message)
@@ -164,21 +154,12 @@ class ProtectedRounds:
         self.skipped = 0
         of_method = {name: t for name, t in before.server.items() if name != WIDTH}
         merged = self.plan.method.merge(replace(before, server=of_method), {group: step}, state.spec.server_lr)
-        merged = replace(merged, server=merged.server | changed)
-        if sum_width.is_needed(self.plan, merged):
-            return sum_width.with_width(merged, width_of(before.server))
-        return merged
-
-    def _note_split_numbers(self) -> None:
-        """Find out whether the next sum has them. A run that has chosen its width has warned of them already."""
-        self.has_split_numbers = not self._wide_scale and sum_width.is_needed(self.plan, self.context.model)
-        if self.has_split_numbers and WIDTH not in self.context.model.server:
-            self.context.warn(sum_width.stored_run_warning(self.plan))
+        return with_width(self.plan, replace(merged, server=merged.server | changed))
 
     def unusable_updates(self, at: float) -> Voided | None:
         """After a version, return the updates on their way that no later sum can take."""
         state = self.state
-        if state.version == state.first_version + 1 and self._has_constants_once:
+        if state.version == state.first_version + 1 and self.plan.constants_once:
             return Voided(state.roster.sites, TOO_LATE, at)
         if self.running_sum and self.running_sum.unit_since == state.version:
             return Voided(state.roster.sites, OLD_UNIT, at)
@@ -186,40 +167,23 @@ class ProtectedRounds:
             return Voided(state.commit.table, RESTARTED, at)
         return None
 
-    def widened(self, form: Tensors) -> Tensors:
-        """The form under masks of 32 bits, where wide numbers have several digits."""
-        wide = {name: t.expand(len(fixed_point.PLACES), *t.shape) for name, t in form.items() if self._has_digits(name)}
-        return self._stamped(form | wide)
-
     def _stamped(self, form: Tensors) -> Tensors:
+        """The form with the stamp that an update has in a running sum."""
         return form | ({STAMP: torch.zeros(1)} if self.running_sum else {})
-
-    def _has_digits(self, name: str) -> bool:
-        return is_wide(name, incremental=self.plan.method.traits.incremental)
 
     @property
     def _wide_scale(self) -> WideScale | None:
         masks = self.plan.experiment.secure_aggregation
         traits = self.plan.method.traits
-        if masks is None or width_of(self.context.model.server) == 32:
+        if masks is None or not needs_64_bits(self.plan, self.context.model):
             return None
         unit = self.running_sum.unit if self.running_sum else None
         return WideScale(masks.max_value, traits.incremental, traits.once, unit)
 
     @property
-    def _packing(self) -> Packing | None:
-        return packing_rule.stored(self.context.model.server)
-
-    @cached_property
-    def _has_constants_once(self) -> bool:
-        if not self.plan.method.traits.has_constants:
-            return False
-        return Setting.model_validate_json(self.blobs.get(self.state.commit.setting)).constants_once
-
-    @property
     def _sums_constants(self) -> bool:
         """Whether the sum of the open round holds the owners' constants."""
-        return self.state.is_first_round and bool(self.plan.method.traits.once or self._has_constants_once)
+        return self.state.is_first_round and bool(self.plan.method.traits.once or self.plan.constants_once)
 
     def _step(
         self, counted: list[Accepted], read: Callable[[Accepted], Tensors], form: Tensors
@@ -243,10 +207,7 @@ class ProtectedRounds:
         """The unmasked sum, which may be `bound` times an owner's largest value. Raises MaskRefused."""
         if scale := self._wide_scale:
             return self.mechanism.wide_total(updates, scale, bound, self._stamped(form))
-        if packing := self._packing:
-            return self.mechanism.packed_total(updates, packing, form)
-        sums = self.mechanism.total(updates, bound, self.widened(form))
-        return {name: fixed_point.join(t) if self._has_digits(name) else t for name, t in sums.items()}
+        return self.mechanism.total(updates, bound, self._stamped(form))
 
     def _discounted(self, mean: Tensors, counted: list[Accepted]) -> Tensors:
         """Single updates cannot be discounted, so the step gets the mean of their discounts."""
@@ -264,7 +225,7 @@ class ProtectedRounds:
         if masks is None or self.budget or self.has_warned_of_rounding or self._sums_constants:
             return
         coarseness = self.running_sum.coarseness if self.running_sum else 1.0
-        if state.version != state.first_version + self._has_constants_once and coarseness <= COARSE:
+        if state.version != state.first_version + self.plan.constants_once and coarseness <= COARSE:
             return
         step = {name: t for name, t in mean.items() if not name.startswith(ONCE)}
         unit = coarseness * masks.max_value / fixed_point.LEVELS
@@ -316,8 +277,7 @@ class ProtectedRounds:
         traffic: dict[str, object] = {"key_holder_bytes": self.mechanism.received} if self.mechanism.received else {}
         if self.budget is None:
             constants: dict[str, object] = {"constants": True} if self._sums_constants else {}
-            split: dict[str, object] = {"split_numbers": True} if self.has_split_numbers else {}
-            return traffic | constants | split | (self.running_sum.facts if self.running_sum else {})
+            return traffic | constants | (self.running_sum.facts if self.running_sum else {})
         most = max(map(self.state.ledger.participations, self.state.roster.sites))
         if self.mechanism.is_per_unit:
             most = max(most, min(self.state.version + 1, self.budget.participations))

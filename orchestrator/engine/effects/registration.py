@@ -13,7 +13,6 @@ from pydantic import ValidationError
 from quorate.infra.object_store.blobs import BlobStore
 from quorate.orchestrator.engine.core.actions import Register
 from quorate.orchestrator.engine.core.descriptions import objection
-from quorate.orchestrator.engine.effects import sum_width
 from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.engine.effects.events import adapters, late_site_warnings, site_facts
 from quorate.orchestrator.engine.effects.versions import Versions
@@ -62,8 +61,6 @@ class Registration:
         context.journal.record("joined", joined.at, context.state.version, **facts)
         for reason in late_site_warnings(context.plan, context.state.descriptions):
             context.warn(reason, joined.at)
-        if reason := sum_width.late_site_warning(context, joined.description):
-            context.warn(reason, joined.at)
 
     def _read(self, task: OpenTask, answer: Manifest | TaskFailure) -> Description | str:
         context = self.context
@@ -83,7 +80,6 @@ class Registration:
             objection(late, state.descriptions, fingerprint=agreed.fingerprint, classes=classes)
             or next(filter(None, (mode.against_site(state, late) for mode in state.rules.modes)), "")
             or against_late_site(context.plan, agreed, state.descriptions, late)
-            or sum_width.against_late_site(context, late)
         )
 
 

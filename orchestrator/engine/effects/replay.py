@@ -17,6 +17,7 @@ from pydantic import ValidationError
 from quorate.infra.state_store.stream import START, Entry, position
 from quorate.orchestrator.engine.core import owners
 from quorate.orchestrator.engine.core.state import RunState
+from quorate.schemas.causes import Stop
 from quorate.schemas.decisions import DECISION, Asked, Closed, Decision, Joined, Refined, Retried
 
 
@@ -79,6 +80,8 @@ def _is_repeat(decision: Asked, state: RunState) -> bool:
 
 
 def _why_not_closed(decision: Closed, state: RunState) -> str:
+    if state.deleted_behaviour:
+        return f"closed: {Stop.CANNOT_RESUME.words(state.deleted_behaviour)}"
     has_planned_restart = state.restart and not state.first_version
     if decision.starts_anew and (state.rules.experiment.secure_aggregation or not has_planned_restart):
         return "closed: the run cannot start anew"

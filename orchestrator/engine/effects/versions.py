@@ -14,7 +14,7 @@ from quorate.orchestrator.engine.core.facts import Fact
 from quorate.orchestrator.engine.effects.admission import Admission
 from quorate.orchestrator.engine.effects.aggregation import Aggregation
 from quorate.orchestrator.engine.effects.context import Context
-from quorate.orchestrator.engine.effects.increments import warn_of_unheard
+from quorate.orchestrator.engine.effects.increments import needs_64_bits, warn_of_unheard
 from quorate.orchestrator.engine.effects.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.effects.sum_watch import SumWatch
 from quorate.orchestrator.storage import keys
@@ -24,6 +24,7 @@ from quorate.schemas.base import canonical
 from quorate.schemas.decisions import Closed
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef
+from quorate.schemas.migrations import sums
 from quorate.schemas.run_records import Accepted, Commit
 
 ServerBlobs = tuple[BlobRef | None, BlobRef | None]
@@ -51,9 +52,20 @@ class Versions:
         self.context.model = self._read_model(commit)
         self.context.garbage.mark(temporary(commit))
         self.plan.selector.load(commit.selector)
-        yield facts.Loaded(commit, invites_again)
+        yield facts.Loaded(commit, invites_again, self._deleted_behaviour(commit))
         self.introduce_clients()
         self.sums.load()
+
+    def _deleted_behaviour(self, commit: Commit) -> str:
+        """What a stored run would need for its next version, and we no longer have; else empty."""
+        if not self.plan.experiment.secure_aggregation:
+            return ""
+        model = self.context.model
+        setting = Setting.model_validate_json(self.commits.blobs.get(commit.setting))
+        is_wide = needs_64_bits(self.plan, model)
+        return sums.deleted_behaviour(
+            commit, setting, model.server, has_constants=self.plan.constants_once, has_wide_numbers=is_wide
+        )
 
     def introduce_clients(self) -> None:
         """Tell the selector and the aggregator who trains, and with how many images."""

@@ -10,7 +10,7 @@ A masked run never begins without a site that is encoding (docs/masked-rounds.md
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from quorate.orchestrator.engine.core.actions import Action, Actions, Fail
+from quorate.orchestrator.engine.core.actions import Action, Actions
 from quorate.orchestrator.engine.core.decide import course
 from quorate.orchestrator.engine.core.facts import Encoded, RestartPlanned
 from quorate.orchestrator.engine.core.mode import NO_DEMAND, Demand, Mode
@@ -20,9 +20,7 @@ from quorate.orchestrator.engine.core.stragglers import joining_sites
 from quorate.orchestrator.engine.modes import Setup
 from quorate.orchestrator.experiment.late_sites import against_late_site
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.schemas.causes import Stop
 from quorate.schemas.decisions import Closed
-from quorate.schemas.errors import AggregationError
 from quorate.schemas.run_records import Restart
 
 
@@ -69,8 +67,6 @@ class EarlyStart(Mode):
 
     def decide(self, state: RunState, now: float) -> Actions:
         """Start anew when a late site has joined, and no other one will."""
-        if _awaits_second_sum(state):
-            return _keep_early_model(state)
         late = _late_sites(state)
         if not late or joining_sites(state) or state.joined_sites().isdisjoint(late):
             return ()
@@ -83,21 +79,3 @@ class EarlyStart(Mode):
 def _late_sites(state: RunState) -> tuple[str, ...]:
     """The sites that version 0 went on without, as long as the others train their early model."""
     return state.restart.sites if state.restart and not state.first_version else ()
-
-
-def _awaits_second_sum(state: RunState) -> bool:
-    """Whether this is a masked run of release 0.36 or 0.37 that was going to sum its constants again."""
-    restart = state.restart
-    return bool(restart and (restart.uses_half or (restart.first_sum and state.is_first_round)))
-
-
-def _keep_early_model(state: RunState) -> Actions:
-    """End such a run. It fails if its current version is untrained."""
-    if state.stop == Stop.NO_SECOND_SUM.reason():
-        return ()
-    if not state.is_first_round:
-        return [course.stop(state, Stop.NO_SECOND_SUM.reason())]
-    run = state.rules.run
-    early = f"its early model is {run}@{state.version - 1}" if state.version > 1 else "it has no model yet"
-    message = f"run {run} cannot go on: {Stop.NO_SECOND_SUM.words()}"
-    return [Fail(AggregationError(message, hint=f"{early}; start a new run"))]

@@ -16,6 +16,7 @@ def load(state: RunState, loaded: facts.Loaded) -> list[facts.JournalEntry]:
     state.commit = commit
     state.cursor = commit.cursor
     state.invites_again = loaded.invites_again
+    state.deleted_behaviour = loaded.deleted_behaviour
     _load_versions(state, commit)
     _load_clients(state, commit)
     _load_sites(state, commit)

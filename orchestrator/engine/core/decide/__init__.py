@@ -26,7 +26,8 @@ def decide(state: RunState, now: float) -> Step:
         case Phase.REPLAY:
             return Replay()
         case Phase.RESUME:
-            return _overdue(state) or react(state, now) or attendance.resume(state, now)
+            actions = course.end_if_outdated(state) or _overdue(state) or react(state, now)
+            return actions or attendance.resume(state, now)
         case Phase.ROUNDS:
             step = react(state, now) or removal.without_key_holder(state, now) or _overdue(state) or _go_on(state, now)
             if not isinstance(step, Wait):

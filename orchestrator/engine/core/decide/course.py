@@ -69,6 +69,17 @@ def end_now(state: RunState, reason: Reason, now: float) -> Actions:
     return [Suspected(state.paused_for(now)), stop(state, reason)]
 
 
+def end_if_outdated(state: RunState) -> Actions:
+    """Return how a stored run ends that needs a deleted behaviour. It fails if its current version is untrained."""
+    may_start_anew = state.restart and not state.first_version
+    if not state.deleted_behaviour or state.is_cut_short or (state.is_ending() and not may_start_anew):
+        return ()
+    reason = Stop.CANNOT_RESUME.reason(state.deleted_behaviour)
+    if state.is_first_round:
+        return [Fail(errors.cannot_resume(state, reason.words))]
+    return [*_give_up_training(state, Cause.GIVEN_UP.words()), stop(state, reason)]
+
+
 def go_on(state: RunState) -> Stopped:
     """Return the decision to end a hold."""
     return Stopped(version=state.version, reason=None)
@@ -80,10 +91,11 @@ def _is_in_round(state: RunState) -> bool:
 
 
 def _hold(state: RunState) -> Actions:
-    actions: list[Action] = []
-    for task in state.tasks_that("train"):
-        actions += tasks.give_up(state, task, Cause.RUN_ON_HOLD.words())
-    return [*actions, stop(state, Stop.ON_HOLD.reason())]
+    return [*_give_up_training(state, Cause.RUN_ON_HOLD.words()), stop(state, Stop.ON_HOLD.reason())]
+
+
+def _give_up_training(state: RunState, words: str) -> list[Action]:
+    return [action for task in state.tasks_that("train") for action in tasks.give_up(state, task, words)]
 
 
 def _may_finish(state: RunState) -> bool:

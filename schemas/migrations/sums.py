@@ -1,0 +1,36 @@
+"""Masked sums that formats 1 to 11 could make, and that we no longer do, because they expose owners."""
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from quorate.schemas.migrations.messages import without
+from quorate.schemas.privacy import WIDTH
+
+if TYPE_CHECKING:
+    from quorate.schemas.experiment import Setting
+    from quorate.schemas.run_records import Commit
+
+SECOND_SUM = "a second masked sum of the owners' constants"
+REPEATED_CONSTANTS = "masked updates that repeat the owners' constants"
+SPLIT_SUMS = "masked sums of split numbers"
+
+
+def policy(values: Any) -> Any:
+    """Return a site's `Policy` without the key that allowed split numbers. A site.yaml may have it too."""
+    return without(values, "split_numbers")
+
+
+def deleted_behaviour(
+    commit: "Commit", setting: "Setting", server: Mapping[str, object], *, has_constants: bool, has_wide_numbers: bool
+) -> str:
+    """Return which of these sums a masked run needs for the version after this commit; empty if it needs none.
+
+    server: the commit's server tensors. Without a width of 64 there, wide numbers were split.
+    has_constants: the method's trait. has_wide_numbers: the next updates need more than 32 bits.
+    """
+    restart = commit.restart
+    if restart and (restart.uses_half or (restart.first_sum and commit.version == restart.version)):
+        return SECOND_SUM
+    if has_constants and not setting.constants_once:
+        return REPEATED_CONSTANTS
+    return SPLIT_SUMS if has_wide_numbers and server.get(WIDTH) != 64 else ""
