@@ -130,7 +130,7 @@ class StartedEvent(Facts):
         if not privacy:
             return "updates are masked, but scores are not, and sums can expose owners" if is_masked else ""
         budget = f"(epsilon {privacy['epsilon']:g}, delta {privacy['delta']:g})"
-        if unit := privacy.get("unit"):
+        if (unit := privacy.get("unit", "client")) != "client":
             masked = ", and updates are masked" if is_masked else ""
             scores = "sites keep their scores" if self.experiment.get("sites") else "the scores shown are not private"
             if self.experiment.get("evaluate", {}).get("noisy_scores"):

@@ -1,10 +1,10 @@
-"""Warns of a masked run whose folds could isolate a rare class. Only releases before 0.39 began such runs."""
+"""Warns of a masked run whose folds could isolate a rare class. Only stored runs are like that."""
 
 from collections.abc import Iterator
 
-from quorate.schemas import releases
 from quorate.schemas.exposure import FEW
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.migrations import behaviours
 from quorate.schemas.names import first_names, reading
 from quorate.schemas.scores.untested import Gaps, SiteTest
 from quorate.schemas.splits import FOLDS_ISOLATE
@@ -16,8 +16,8 @@ def warnings(evaluations: Evaluations) -> Iterator[str]:
     """Yield a warning if the journal shows such a class. It does not show one that is in two to four folds."""
     experiment = evaluations.experiment
     has_folds = any(split.get("cross_validated") for split in evaluations.clients.values())
-    is_older = not releases.FILLED_FOLDS.is_known_to(evaluations.code_version)
-    if not (has_folds and is_older and experiment.get("secure_aggregation")) or evaluations.early_start.is_own_copy:
+    is_unchecked = behaviours.ignores_unfilled_folds(evaluations.code_version)
+    if not (has_folds and is_unchecked and experiment.get("secure_aggregation")) or evaluations.early_start.is_own_copy:
         return
     noun, sites_per_test = ("sites", 1) if experiment.get("sites") else ("owners", len(evaluations.clients))
     tests = evaluations.tests.values()

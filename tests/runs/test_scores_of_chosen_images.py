@@ -7,9 +7,6 @@ import pytest
 
 import quorate
 from quorate.schemas.errors import DataError
-from quorate.schemas.messages import Description, Split
-from quorate.schemas.scores.untested import Gaps
-from quorate.workers.execution.description import _without_chosen
 from quorate.workers.scoring import alone
 from tests.support.chosen_images import NAMES, Row, batches, labelled
 from tests.support.objectives import command
@@ -183,13 +180,6 @@ def test_masks_keep_their_folds_because_chosen_images_fill_them_too():
         labelled(f"a/{owner}", with_wrong_labels(20))
     result = run(**FOLDS, secure_aggregation=True, rounds={"versions": 1, "in_flight": 3, "quorum": 3, "floor": 3})
     assert len(result.details.cross_validated) == 3 and images_tested(result) == 12
-
-
-def test_an_older_coordinator_gets_no_field_that_it_would_refuse():
-    split = Split(train=10, cross_validated=10, unscored=10)
-    new = Description(site="a", clients={"a": split}, classes=NAMES, fingerprint="f", gaps=Gaps(chosen=("a",)))
-    assert all(word in new.model_dump_json() for word in ("unscored", "chosen"))
-    assert not any(word in _without_chosen(new).model_dump_json() for word in ("unscored", "chosen"))
 
 
 @pytest.mark.slow

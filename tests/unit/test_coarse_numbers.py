@@ -34,7 +34,9 @@ def normal(*shape, seed=0):
 
 def protect_for(name=NAME, incremental=False, share=None, privacy=None, **protection):
     """The transform, and the name of a tensor that takes this path."""
-    asked = experiment(secure_aggregation=True, privacy=privacy, rounds={"quorum": 3, "floor": 3})
+    asked = experiment(
+        sites=("a", "b", "c"), secure_aggregation=True, privacy=privacy, rounds={"quorum": 3, "floor": 3}
+    )
     task = Task(
         run="r", task_id="t", kind="train", base=0, deadline_s=1, seed=0, setting=BLOB,
         protection=Protection(**protection),

@@ -33,7 +33,9 @@ def holder(tmp_path):
 
 
 def masked(scale):
-    return experiment(secure_aggregation={"max_value": scale.max_value}, rounds={"quorum": 3, "floor": 3})
+    return experiment(
+        sites=("a", "b", "c"), secure_aggregation={"max_value": scale.max_value}, rounds={"quorum": 3, "floor": 3}
+    )
 
 
 def send(holder, client, update, scale):
