@@ -65,8 +65,8 @@ data: {name: folder, params: {root: images}, split: permutation, hold_out: [sket
   partition: {name: iid, params: {clients: 3}}}
 public: {name: shapes, params: {per_class: 3}}
 model: {backbone: {name: tiny, params: {}}, prompts: ["a {}"], classes: [boat, cup]}
-method: {name: fedclip, params: {preset: default}}
-rounds: {versions: 2, in_flight: 3, quorum: 2, floor: 1, grace_s: 1, deadline_s: 9, refill: at_arrival,
+method: {name: feddf, params: {}}
+rounds: {versions: 2, in_flight: 3, quorum: 2, floor: 1, grace_s: 1, deadline_s: 9, refill: at_close,
   max_staleness: 1, staleness: {name: polynomial, params: {a: 0.5}}, apply: delta, server_lr: 0.5, retries: 1,
   max_norm: 10, clients_per_task: 1}
 selector: {name: uniform, params: {}}

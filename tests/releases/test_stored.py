@@ -1,4 +1,4 @@
-"""What the first release stored opens whole: runs finished and interrupted, the feature cache, an export.
+"""What the first release (commit 2845863) stored opens whole: finished and interrupted runs, a cache, an export.
 
 `format1.tar.xz` is a folder in which that release ran two experiments on drawn pictures, was killed in the middle of
 the second, and exported the first; `predicted.json` is what its `predict` said. Left out are the backbone's weights,

@@ -10,7 +10,8 @@ import yaml
 from safetensors.torch import load_file
 
 import quorate
-from quorate.data.image_contents import KEY_LENGTH
+from quorate.data.image_contents import KEY_LENGTH, content_of
+from quorate.orchestrator.run import stored_experiment
 from tests.support.objectives import command
 from tests.support.stored_format_11 import FILES, IMAGE, SAMPLE, SITES, assert_answers, open_simulations, open_sites
 from tests.support.stored_samples import open_sample
@@ -39,7 +40,12 @@ def assert_says(found, then, path="report"):
 
 
 def spent(line):
-    return [line["run"], line["charged"], line["sent"].get("update"), line["sent"].get("refusal")]
+    return [line["run"], line["experiment"], line["charged"], line["sent"].get("update"), line["sent"].get("refusal")]
+
+
+def fail_if_paused(event):
+    """The run would wait for a week."""
+    assert event.event != "paused", event.facts
 
 
 def split_of(run):
@@ -78,13 +84,32 @@ def test_an_interrupted_run_ends_as_it_did_then(expected, name, how):
         torch.testing.assert_close(resumed, finished, rtol=1e-3, atol=1e-4)
 
 
+@pytest.mark.parametrize("name", ["plain-logistic"])
+def test_a_run_whose_file_names_no_backbone_keeps_its_own(expected, name):
+    """The default was `tiny`. Today that file gets another backbone, and cross-validation."""
+    values = yaml.safe_load(Path(f"{name}.yaml").read_text())
+    del values["model"]
+    result = quorate.run(values, name=f"{name}-interrupted", verbose=False)
+    assert (result.details.status, result.details.encodes) == ("finished", 0)
+    assert_answers(f"{name}-interrupted", expected["runs"][f"{name}-finished"]["top"])
+
+
+@pytest.mark.parametrize("name", ["plain"])
+def test_a_file_that_writes_another_value_does_not_continue_a_run(expected, name):
+    values = yaml.safe_load(Path("plain.yaml").read_text()) | {"evaluate": {"every": 2}}
+    with pytest.raises(quorate.ConfigError, match=r"evaluate\.every"):
+        quorate.run(values, name="plain-interrupted")
+
+
 @pytest.mark.parametrize("name", slow_but(["plain", "0.3", "0.4", "0.39"], "0.3"))
 def test_a_run_that_starts_from_a_stored_one_keeps_its_split(expected, name):
     """Under "0.3" an image and its copy can be in two parts. Both then go where the model has seen the most."""
     values = yaml.safe_load(Path(f"{name}.yaml").read_text())
     values.pop("defaults", None)
     quorate.run(values | {"start_from": f"{name}-finished", "rounds": {"versions": 1}}, name="next")
-    now, then = split_of("next"), split_of(f"{name}-finished")
+    images = set(map(content_of, Path(values["data"]["params"]["root"]).rglob("*.png")))
+    now, then = ({part: keys & images for part, keys in split_of(run).items()} for run in ("next", f"{name}-finished"))
+    assert set().union(*now.values()) == images
     assert now["train"] == then["train"]
     assert now["val"] == then["val"] - then["train"]
     assert now["test"] == then["test"] - then["train"] - then["val"]
@@ -118,10 +143,14 @@ def test_a_run_at_sites_has_its_report_its_model_and_its_ledger(name, tmp_path, 
     assert_says(json.loads(command("ledger", "--data", "north.yaml", "--json")), run.expected["ledger"])
 
 
+@pytest.mark.parametrize("by", slow_but(["file", "name"], "file"))
 @pytest.mark.parametrize("name", slow_but(SITES, "plain"))
-def test_a_run_at_sites_ends_as_it_did_then_without_a_new_approval_or_a_second_charge(name, tmp_path, monkeypatch):
+def test_a_run_at_sites_ends_as_it_did_then_without_a_new_approval_or_a_second_charge(name, by, tmp_path, monkeypatch):
     run = open_sites(name, tmp_path, monkeypatch)
-    report, then = run.resume().report, run.expected["resumed"]
+    experiment = run.experiment if by == "file" else stored_experiment(run.sites.runtime(), "r")
+    outcome = run.sites.run(experiment, watch=fail_if_paused)
+    report, then = outcome.report, run.expected["resumed"]
+    assert "extended" not in [event.event for event in outcome.events]
     assert (report.status, report.version) == ("finished", 4)
     assert report.model_dump(mode="json")["ledger"] == then["ledger"]
     ledger = json.loads(command("ledger", "--data", "north.yaml", "--json"))
