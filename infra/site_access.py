@@ -71,7 +71,7 @@ def site_access(folder: Path) -> SiteAccess:
             raise ConfigError(f"another program uses port {port}, to which the sites connect", hint=hint)
     if not access.key_holder_port or not is_free(access.key_holder_port):  # no site connects to it
         access = replace(access, key_holder_port=min(set(free_ports(3)) - {access.redis_port, access.s3_port}))
-    access.save(folder)  # the file of an earlier release lacks some fields
+    access.save(folder)  # a stored file may lack some fields
     return access
 
 

@@ -95,7 +95,7 @@ WITHOUT_NOISE = "privacy hides no sum from the coordinator, unless privacy.noise
 
 
 def shows_exact_sums(experiment: Mapping[str, Any]) -> bool:
-    """Whether the coordinator sees sums without noise in a run of this experiment, as a journal of any release has it.
+    """Whether the coordinator sees sums without noise in a run of this experiment, as a journal has it.
 
     It does without privacy, and if it adds the noise itself. An unmasked update is a sum of one.
     """

@@ -8,7 +8,7 @@ Objective = Literal["single_label", "multi_label", "captions"]
 OBJECTIVES: tuple[Objective, ...] = get_args(Objective)
 
 StoredObjective = Annotated[Objective, Field(exclude_if=lambda objective: objective == "single_label")]
-"""A field that is left out while it has its default, so that an older Quorate reads the rest."""
+"""A field that reports and adapters leave out while it has its default."""
 
 FEWEST_CLASSES = {"single_label": 2, "multi_label": 1, "captions": 0}
 """How many classes a run needs."""

@@ -24,7 +24,7 @@ class Policy(Frozen):
     unit: with `epsilon`, `group` demands privacy per patient, and `image` accepts privacy per image or per patient.
     accounting: with `epsilon`, `sum` charges each run its whole epsilon, and adds these up. `exact` charges only what
     has left the site, and composes it exactly, so that more runs fit. `delta` then holds for all runs together,
-    except that runs from before release 0.32 add their own.
+    except that a run adds its own if the ledger lacks its noise.
     per_class: whether scores per class may leave. min_count: the smallest number of images that may be reported.
     approve: each experiment waits for `quorate approve`.
     share_own_model: a model of this site's images alone may go to other sites, and theirs are scored here.

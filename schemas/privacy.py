@@ -101,7 +101,7 @@ class Privacy(Frozen):
 
 
 def keeps_scores(experiment: Mapping[str, Any]) -> bool:
-    """Whether sites send no scores in a run of this experiment, as a journal of any release has it."""
+    """Whether sites send no scores in a run of this experiment, as a journal has it."""
     return bool((experiment.get("privacy") or {}).get("unit", "client") != "client")
 
 

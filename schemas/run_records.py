@@ -247,7 +247,7 @@ class Commit(Frozen):
     revealed: how often a client was in a sum that was unmasked but never committed; it costs privacy budget too.
     refused: why sites do not take part, whether they have refused or the run has.
     own_models: by client, the models that sites have sent for the other sites to score.
-    earlier_models: in version 0, the model of `start_from` by `<input>/<group>`; before release 0.25 by group.
+    earlier_models: in version 0, the model of `start_from` by `<input>/<group>`; a stored key may be the group.
     offline: sites that show no sign of life. failures: by client, its tasks in a row without an update that counts.
     changes: by client, how much the version with its last update has changed the model (see `Method.model_change`).
     first_changes: those of versions 1 and 2, if the run ends by them (see `rounds.contraction`).

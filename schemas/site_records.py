@@ -30,7 +30,7 @@ class SentRecord(Frozen):
     split_numbers: the masked numbers left in parts, whose sums show more than the total. Only stored lines have it.
     """
 
-    model_config = ConfigDict(extra="ignore")  # a later release may record more
+    model_config = ConfigDict(extra="ignore")  # an unknown field must not hide a line's charge
 
     time: AwareDatetime
     run: Name
@@ -79,7 +79,7 @@ class KeptEvaluation(Frozen):
     """What a site knows of one version of one group's model. It is stored with the tensors.
 
     time: Unix seconds. model: the hash of the model's blob. clients, held_out, domains: as in a Description.
-    results: of the owners in this group, with the scores that did not leave. test: None before release 0.21.
+    results: of the owners in this group, with the scores that did not leave. test: a stored file may lack it.
     split_numbers: as in the ledger, for any update of the run.
     """
 

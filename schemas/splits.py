@@ -36,7 +36,7 @@ class SplitRecord(Frozen):
     keeps_groups: the images have groups, and the partition kept each with one client.
     had_folds: this run or an earlier one has cross-validated, so far more than 60 % of the images are for training.
     folds: if the run cross-validates, the hashes of the contents, names and groups of the training images in each fold.
-    labels: by class, the hashes of its images' contents. Records before release 0.21 have none.
+    labels: by class, the hashes of its images' contents. A stored record may lack them.
     """
 
     keys: dict[Use, Keys] = Field(repr=False)

@@ -63,7 +63,7 @@ class OwnServers:
         file = self.folder / WEED_FILE
         if not exists(file):
             raise StoreError(
-                advise("the `{}` that runs is of an earlier release, and must be started again", Command("up"))
+                advise("the `{}` that runs has no record of its store, and must be started again", Command("up"))
             )
         return RunningWeed.model_validate_json(file.read_bytes())
 

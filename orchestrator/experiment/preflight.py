@@ -187,7 +187,7 @@ def pool_warnings(plan: Plan, environment: Settings) -> Iterator[str]:
 
 
 def check_same_split(experiment: Experiment, last: Commit, blobs: BlobStore, environment: Settings) -> None:
-    """Raises DataError if a run would go on with other images, and ConfigError if one of 0.3 would split them anew."""
+    """Raises DataError if a run would go on with other images, and ConfigError if it would split them anew."""
     setting = moved_setting(Setting.model_validate_json(blobs.get(last.setting)), experiment)
     if setting.split and (data := experiment.data):
         require_known(data_owners.read_images(data, environment.cache), setting.split, data)

@@ -128,10 +128,10 @@ def joining(report: Report) -> Iterator[str]:
             yield Detail(f"none of the {three}questions was asked: {report.not_compared}")
         return
     if benefit.own_images is None or len(benefit.counting_images) == len(benefit.clients):
-        yield "these intervals are of an earlier release, and count images, not patients"
+        yield "these intervals count images, not patients"
     elif benefit.counting_images:
         old = listed(benefit.counting_images, MOST_NAMED)
-        yield f"workers of an earlier release count images, not patients, at {old}"
+        yield f"the intervals count images, not patients, at {old}"
     subject = f"{benefit.baseline} (no federation)" if benefit.baseline else "joining"
     for topic in topics(report):
         yield from _answer(topic.joint, subject, topic.words, owners)

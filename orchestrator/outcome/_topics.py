@@ -2,9 +2,10 @@
 
 from dataclasses import dataclass
 
+from quorate.schemas.migrations.reports import with_questions
 from quorate.schemas.report import Report
-from quorate.schemas.scores._paired import RISK_OF_DETAILS, Asked, Difference, quantile
-from quorate.schemas.scores.benefit import Benefit, Change, Gain, Question, Z
+from quorate.schemas.scores._paired import Asked
+from quorate.schemas.scores.benefit import Benefit, Change, Question
 
 WORDS: dict[Asked, str] = {
     "own_images": "on the owners' own images",
@@ -51,8 +52,8 @@ def accuracy_topics(report: Report) -> list[Topic]:
     if benefit is None:
         return [Topic(key, Question(not_asked=report.not_compared)) for key in WORDS if report.not_compared]
     if benefit.own_images is None:
-        benefit = _with_questions(benefit)
-    unknown = Question(not_asked="the run was made by an earlier release")
+        benefit = with_questions(benefit, first_key(benefit))
+    unknown = Question(not_asked="the run has not recorded it")
     return [
         Topic(key, getattr(benefit, key) or unknown, benefit.personal if key == first_key(benefit) else None)
         for key in WORDS
@@ -62,23 +63,3 @@ def accuracy_topics(report: Report) -> list[Topic]:
 def first_key(benefit: Benefit) -> Asked:
     """The question that `mean`, `clients` and `personal` are about."""
     return "equal_classes" if benefit.balanced else "own_images"
-
-
-def _with_questions(benefit: Benefit) -> Benefit:
-    """The one question that an earlier release has asked. With personal models, only they have an interval."""
-    has_personal = benefit.mean.personal is not None
-    for_many = quantile(RISK_OF_DETAILS, len(benefit.clients)) / Z if len(benefit.clients) > 1 else 1.0
-
-    def answer(gain: Gain, after: float, factor: float | None) -> Difference:
-        margin = None if factor is None else factor * gain.margin
-        return Difference(before=gain.alone, after=after, gain=after - gain.alone, margin=margin)
-
-    def question(model: str, *, has_interval: bool) -> Question:
-        factor = for_many if has_interval else None
-        owners = {name: answer(gain, getattr(gain, model), factor) for name, gain in benefit.clients.items()}
-        mean = answer(benefit.mean, getattr(benefit.mean, model), 1.0 if has_interval else None)
-        return Question(mean=mean, owners=owners)
-
-    personal = question("federation", has_interval=True) if has_personal else None
-    joint = question("joint", has_interval=not has_personal)
-    return benefit.model_copy(update={first_key(benefit): joint, "personal": personal})

@@ -51,8 +51,8 @@ def _unsure_scores(evaluations: Evaluations, version: int) -> Iterator[str]:
     images = {owner: int(evaluations.examples.get(owner, 0)) for owner in scored}
     if few := [f"{owner} ({counted(n, 'image')})" for owner, n in images.items() if 0 < n < FEWEST_OF_OWNER]:
         yield f"too few images for a reliable score at the held-out {listed(few, MOST_NAMED)}"
-    if older := sorted(owner for owner in evaluations.held_out - scored.keys() if "accuracy" in facts.get(owner, {})):
-        yield f"no score at the held-out {listed(older, MOST_NAMED)}: a lowered share of zero-shot needs Quorate 0.33"
+    if left := sorted(owner for owner in evaluations.held_out - scored.keys() if "accuracy" in facts.get(owner, {})):
+        yield f"no score at the held-out {listed(left, MOST_NAMED)}: the lowered share of zero-shot was not tried"
 
 
 def _is_below_zero_shot(evaluations: Evaluations, version: int, owner: str, accuracy: float) -> bool:

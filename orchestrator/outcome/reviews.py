@@ -31,7 +31,7 @@ def review_at(evaluations: Evaluations, version: int) -> Review | None:
     """Add up the counts of the sites that have scored a version; None if all say that no review has shaped the test."""
     sites = sorted(set(map(evaluations.site_of, evaluations.known_at(version))))
     counts = {site: test.review for site in sites if (test := evaluations.tests.get(site)) and test.review}
-    if sites == [""] and not counts:  # a simulation or a site's copy of an earlier release
+    if sites == [""] and not counts:  # a stored simulation, or a site's copy, may lack the counts
         is_reviewed = _has_corrections(evaluations.experiment)
         return Review(tested=0, changed=0, left_out=0, uncounted=True) if is_reviewed else None
     review = Review(
@@ -45,7 +45,7 @@ def review_at(evaluations: Evaluations, version: int) -> Review | None:
 
 
 def with_review(report: Report, folder: Path) -> Report:
-    """Return the report of a run's folder with its review, which releases before 0.21 did not store."""
+    """Return the report of a run's folder with its review, which a stored report may lack."""
     with suppress(ConfigError):  # the report stands without its journal
         if not report.review and _has_corrections(first(read_ends(folder), StartedEvent).experiment):
             return report.model_copy(update={"review": review_at(Evaluations(read_journal(folder)), report.version)})
@@ -82,4 +82,4 @@ def sentences(review: Review | None, measure: str) -> Iterator[str]:
     yield from warning(review, measure)
     if review and review.unknown:
         sites = listed(review.unknown, MOST_NAMED)
-        yield Detail(f"it is unknown whether a review has shaped the test at {sites}: withheld, or an earlier release")
+        yield Detail(f"it is unknown whether a review has shaped the test at {sites}: withheld, or not recorded")

@@ -61,7 +61,7 @@ def _journal_beside(folder: Path, facts: AdapterFacts) -> list[Event]:
 
 
 def _journal_before(run: str, started: Event) -> list[Event]:
-    """Runs before release 0.9 recorded only the name of their parent. A run that began later is a namesake."""
+    """For a run that has recorded only the name of its parent. A run that began later is a namesake."""
     with suppress(ConfigError):
         events = read_journal(run_folder.FOLDER / keys.valid_run_name(run))
         if events and events[0].wall < started.wall:

@@ -39,7 +39,7 @@ def is_resumable(code: str) -> bool:
 def reopen(commits: Commits, experiment: Experiment) -> None:
     """Let a run go on with this experiment. A crash in between leaves a run that can go on, too.
 
-    Raises ConfigError if the run has failed for good, or if an earlier release has deleted what the next version needs.
+    Raises ConfigError if the run has failed for good, or if the store lacks what the next version needs.
     """
     final, last = commits.final(), commits.last()
     can_go_on = final and experiment.sites and is_resumable(final.code)
@@ -48,7 +48,7 @@ def reopen(commits: Commits, experiment: Experiment) -> None:
         raise ConfigError(f"run {commits.run} {ended}, so it gets no more versions")
     if final is not None and last is not None and not _is_complete(commits.blobs, last):
         hint = f"start a new run from its result: start_from: {commits.run}"
-        raise ConfigError(f"run {commits.run} was ended by an earlier release and cannot go on", hint=hint)
+        raise ConfigError(f"run {commits.run} cannot go on, because its last updates were deleted", hint=hint)
     commits.blobs.delete(keys.final(commits.run))
     commits.blobs.put(keys.experiment(commits.run), canonical(experiment))
 

@@ -1,12 +1,11 @@
 """Keeps the members of all sums that the coordinator has seen without noise. Simulations are left out.
 
 Each run has one small record beside its objects in the store. `quorate delete` leaves it, because the coordinator may
-still know the sums. A run from before release 0.38 has no record, and neither has a private one from before 0.39. Their
-journals tell.
+still know the sums. If a stored run has no record, its journal tells.
 """
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Any
 
@@ -18,13 +17,12 @@ from quorate.orchestrator.storage import journal, keys, run_folder
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, ConfigError, ListingIncomplete
-from quorate.schemas.events import ClosedEvent, Owners, StartedEvent, first, of_type
+from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.exposure import shows_exact_sums
-from quorate.schemas.messages import Split
 from quorate.schemas.method_profile import profile_of
-from quorate.schemas.presets import has_narrow_preset
+from quorate.schemas.migrations.sum_members import record_of
 from quorate.schemas.run_records import Event
-from quorate.schemas.run_sums import Member, RunSums
+from quorate.schemas.run_sums import RunSums
 
 log = structlog.get_logger()
 
@@ -49,7 +47,7 @@ def read_all(blobs: BlobStore) -> list[RunSums]:
 
 
 def keep(blobs: BlobStore, run: str) -> None:
-    """Give a run of an earlier release its record, before its journal is deleted. Raises BlobError."""
+    """Give a run without a record one, before its journal is deleted. Raises BlobError."""
     for record in _from_journal(blobs, run):
         if not any(blobs.keys(keys.members(run, record.began))):
             write(blobs, record)
@@ -78,7 +76,7 @@ def _run_names(blobs: BlobStore) -> set[str]:
 
 def _from_journal(blobs: BlobStore, run: str) -> Iterator[RunSums]:
     with _skipping_damage(run):
-        if (events := _events(blobs, run)) and (record := _of_events(run, events)).sums:
+        if (events := _events(blobs, run)) and (record := record_of(run, events)).sums:
             yield record
 
 
@@ -91,53 +89,6 @@ def _events(blobs: BlobStore, run: str) -> list[Event]:
         experiment = first(journal.read_ends(folder), StartedEvent).experiment
         return journal.read_journal(folder) if is_kept(experiment) else []
     return Commits(run, blobs).journal() if is_kept(experiment) else []
-
-
-def _of_events(run: str, events: Sequence[Event]) -> RunSums:
-    experiment = first(events, StartedEvent).experiment
-    owners = dict(_owners_in(events, experiment))
-    record = RunSums.before_sums(run, experiment, has_constants=_had_constants(experiment), began=events[0].wall)
-    record = record.model_copy(update={"owners": owners})
-    if not record.is_masked:
-        return record.with_sum(
-            owners.keys() & {e.client for e in events if e.event in ("accepted", "late", "rejected")}
-        )
-    for _, closed in of_type(events, ClosedEvent):
-        record = record.with_sum(owners.keys() & dict(closed.updates), is_first=closed.constants)
-    return record
-
-
-def _owners_in(events: Sequence[Event], experiment: Mapping[str, Any]) -> Iterator[tuple[str, Member]]:
-    """Those that train. An owner is named after its site, and its weight is usually its number of images."""
-    sites = experiment["sites"]
-    counts_alike = _counted_alike(experiment)
-    for event, facts in of_type(events, Owners):
-        for owner, counts in facts.clients.items():
-            fitting = (site for site in sites if f"{owner}.".startswith(f"{site}."))
-            site, split = event.facts.get("site") or max(fitting, key=len, default=owner), Split.model_validate(counts)
-            classes = facts.tests[site].classes if site in facts.tests else None
-            if split.train:
-                weight = 1 if counts_alike else split.train
-                yield owner, Member(site=site, images=split.images, weight=weight, classes=classes)
-
-
-def _counted_alike(experiment: Mapping[str, Any]) -> bool:
-    """For the methods of releases up to 0.37, and for private runs."""
-    method = experiment["method"]
-    masks = experiment.get("secure_aggregation")
-    params = method.get("params", {})
-    is_uniform = params.get("weight") == "uniform" or (params.get("preset") == "paper" and not params.get("weight"))
-    lacks_weights = masks and not masks.get("running_sum") and not profile_of(method["name"]).sends_sums
-    return bool(experiment.get("privacy") or is_uniform or lacks_weights)
-
-
-def _had_constants(experiment: Mapping[str, Any]) -> bool:
-    """For the methods of releases up to 0.37. Those that only standardise their features kept the earlier moments."""
-    if not experiment.get("secure_aggregation"):
-        return True
-    method = experiment["method"]
-    standardises = has_narrow_preset(method.get("params", {})) or experiment.get("model", {}).get("standardise")
-    return profile_of(method["name"]).always_has_constants or bool(standardises and not experiment.get("start_from"))
 
 
 @contextmanager

@@ -12,6 +12,7 @@ from PIL import Image
 from quorate.api import training_time
 from quorate.api.findings import Findings
 from quorate.api.owner_counts import owner_counts
+from quorate.data.class_names import name_warnings
 from quorate.data.encoding._statistics import image_features
 from quorate.data.encoding.features import Features
 from quorate.data.image_contents import with_contents
@@ -31,7 +32,6 @@ from quorate.infra.cores import usable_cores
 from quorate.infra.settings import Settings
 from quorate.infra.terminal.formatting import counted, duration, listed, path_text
 from quorate.infra.terminal.status_line import LOADING_S, Status
-from quorate.learning.class_texts import name_warnings
 from quorate.models import _local_copies
 from quorate.models._base import Backbone
 from quorate.orchestrator.experiment import _earlier_classes, capacity, preflight, starting_model, vote_rules

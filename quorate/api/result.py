@@ -91,7 +91,7 @@ class Result:
     def details(self) -> Report:
         """Everything that report.json has: bytes, seconds, staleness, and the accuracy of each owner."""
         report = self._require_report()
-        if not (self.is_best and report.best):  # earlier releases did not store who was missing
+        if not (self.is_best and report.best):  # a stored report may not say who was missing
             missing = report.missing or absences.find(self._events, Evaluations(self._events), report.version)
             return report.model_copy(update={"missing": missing})
         return summary.at_version(report, self._events, report.best.version).model_copy(update={"adapter_sha256": None})
@@ -250,7 +250,7 @@ class Result:
         """A row for each class, in the order of `predict_proba`: its scores on the test images of all owners.
 
         class; images: to test on; zero_shot: recall before the training; recall, precision, f1, auc: with the last
-        version (auc: one-vs-rest). None where nothing is known, as in runs of Quorate 0.2.
+        version (auc: one-vs-rest). None where nothing is known.
         """
         known = self.details.classes or [ClassScores(name=n, images=0) for n in Evaluations(self._events).classes]
         rows = [{"class": c.name, **c.model_dump(exclude={"name"})} for c in known]

@@ -77,7 +77,7 @@ def _budget(spending: Spending, policy: Policy) -> Iterator[str]:
     if policy.accounting == "exact":
         yield f"a new run may have epsilon {rounded_down(spending.left(policy, policy.delta)):g}"
         if any(run.is_charged_whole for run in spending.runs.values()):
-            yield "runs from before Quorate 0.32, or with privacy per owner, add their whole epsilon and their delta"
+            yield "runs with privacy per owner, or without recorded noise, add their whole epsilon and their delta"
     elif exact != charged:
         yield f"with `accounting: exact` in the policy, they would cost {exact}"
 

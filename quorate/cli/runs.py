@@ -47,7 +47,7 @@ def runs(as_json: bool, owner: str | None = None) -> None:
 
     --owner lists a run if the owner was registered to train, even if none of its updates was aggregated, but not if it
     only tested. `perhaps` means that earlier owners are unknown, as after a start from a bare adapter file or
-    from an export of release 0.8 or older.
+    from an export that does not list them.
     """
     if owner is not None:
         _print_holders(RunCatalog(settings.read()), owner, as_json=as_json)

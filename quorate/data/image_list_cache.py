@@ -3,7 +3,7 @@
 A process that starts later, or again, would otherwise see other files, split them differently, and train on images that
 others test on. If the list cannot be stored, each process reads the data set itself.
 
-While its list is stored, a run also keeps files that a newer release would leave out, such as DICOM localizers.
+While its list is stored, a run also keeps files that a new listing would leave out, such as DICOM localizers.
 """
 
 import gzip

@@ -29,7 +29,7 @@ FOLDER, TABLE = "python", "items.csv"
 """A copy is `<cache>/FOLDER/<hash>/TABLE`, with the images beside the table."""
 
 ORIGINALS = ".originals"
-"""A file beside the table, if all images are the user's own files. Copies of release 0.38 never have it."""
+"""A file beside the table, if all images are the user's own files."""
 
 ROUNDING = 2
 """The levels by which outlines of the same pixels may differ, because that of a JPEG file is decoded in less detail."""

@@ -61,7 +61,7 @@ class Thumbnails:
     def _get(
         self, kind: str, files: Mapping[str, str | Path], size: int, convert: Callable[[list[bytes]], list[bytes]]
     ) -> dict[str, bytes]:
-        def key(kind: str, content: str) -> str:  # up to 0.11, a pixel without data made the thumbnail of a TIFF blank
+        def key(kind: str, content: str) -> str:  # under the plain key, a cache may hold a TIFF as a blank
             return f"{kind}:{content}" + (":tiff" if str(files[content]).lower().endswith((".tif", ".tiff")) else "")
 
         found: dict[str, bytes] = {}

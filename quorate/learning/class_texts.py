@@ -8,9 +8,6 @@ import torch
 from PIL import Image
 
 from quorate.data.class_names import (
-    LATIN,
-    MAX_NAMED,
-    NUMBERED,
     PUBLISHED,
     USE_WORDS,
     join_quoted,
@@ -25,10 +22,6 @@ from quorate.models._inner_blocks import why_no_blocks
 from quorate.schemas.advice import Flag, Wording
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
-
-__all__ = ["REAL_CLIP", "ClassCheck", "CutPrompt", "check_classes", "cut_prompts"]
-__all__ += ["LATIN", "MAX_NAMED", "NUMBERED", "PUBLISHED", "USE_WORDS"]  # these were released here too
-__all__ += ["join_quoted", "name_warnings", "names_without_words"]
 
 SAME = 0.9999
 """From this cosine on, two texts count as the same. A CLIP puts even synonyms far below it."""

@@ -247,7 +247,7 @@ class Clip(Backbone):
     @property
     def _int8_obstacle(self) -> str:
         vision = self.checkpoint.architecture["vision_cfg"]
-        is_allowed = self.checkpoint.inspects_tower or "_siglip_" in str(vision.get("timm_model_name"))  # as in 0.16
+        is_allowed = self.checkpoint.inspects_tower or "_siglip_" in str(vision.get("timm_model_name"))
         return _int8.obstacle(vision) or ("" if is_allowed or not needs_inspection(vision) else NOT_INSPECTED)
 
     @property

@@ -48,7 +48,7 @@ def is_deep(image: ImageFile.ImageFile) -> bool:
 def eight_bits(image: ImageFile.ImageFile, data: bytes, open_image: Open, *, heeds_no_data: bool = True) -> Image.Image:
     """The image with at most 8 bits per channel. data: the whole file. open_image: opens it once more.
 
-    heeds_no_data: False gives the pixels of releases up to 0.11.
+    heeds_no_data: False lets the value for "no data" count for the brightness.
     """
     if not is_deep(image):
         return image

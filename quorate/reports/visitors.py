@@ -19,7 +19,7 @@ REASONS: dict[Reason, str] = {
     "few": "too few images show whether a mix keeps {}",
     "no counts": "no class could be checked",
 }
-NEEDS = "that needs test images, evaluate.per_class, and a site on Quorate 0.33 or later that sends all counts"
+NEEDS = "that needs test images, evaluate.per_class, and a site that sends all counts"
 
 
 def sentences(visitors: Visitors) -> Iterator[str]:

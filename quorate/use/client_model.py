@@ -44,15 +44,6 @@ CLIENTS = "clients"
 """The folder of an export that has a folder for each personal model."""
 
 
-def chosen(
-    path: Path, group: str | None, client: str | None, plugins: Collection[str] | None = (), site: Path | None = None
-) -> Adapter:
-    """For programs of earlier releases: `adapter_for` with a path or the name of a run."""
-    return adapter_for(
-        run_folder.find_adapter(path), Wanted("", client=client, site=site, group=group, plugins=plugins)
-    )
-
-
 def adapter_for(file: Path, wanted: Wanted) -> Adapter:
     """The adapter in a file, or that of the client or the group if one is wanted. Raises ConfigError."""
     group, client = wanted.group, wanted.client
@@ -172,7 +163,7 @@ def _stored_group(adapter: Adapter, events: list[Event], client: str) -> str:
     hint = advise(
         "set QUORATE_BLOBS to the store of the run, or name a {}: {}", Flag("variant"), listed(groups, MOST_NAMED)
     )
-    raise ConfigError(f"this adapter of an earlier release does not name the variant of {client}", hint=hint)
+    raise ConfigError(f"this adapter does not name the variant of {client}", hint=hint)
 
 
 def _at_site(site: Path | None, run: str, client: str, sha256: str, version: int | None = None) -> Tensors:

@@ -222,7 +222,7 @@ def _is_last(version: int, folder: Path) -> bool:
 
 
 def _of_export(facts: AdapterFacts, source: Source) -> Description | None:
-    """What an export says of this model; None for one of an earlier release, and for a lone file."""
+    """What an export says of this model; None if it has no description, and for a lone file."""
     folder = source.file.parent
     inner = folder / CLIENTS / facts.client if facts.client else folder / VISITORS
     folder = inner if (facts.client or source.wanted.group == VISITORS) and is_dir(inner) else folder

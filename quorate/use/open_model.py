@@ -216,7 +216,7 @@ def _notes(model: Classifier, wanted: Wanted, report: Report | None) -> Iterator
     if "unfamiliar" not in model._flags.names:
         needs = (
             f"a new logistic run without privacy, on {FEWEST_IMAGES} training images and {FEWEST_DISTANCES} validation "
-            "images or patients, with all sites on 0.9 or later"
+            "images or patients"
         )
         if facts.objective == "multi_label":
             needs = "one class per image"

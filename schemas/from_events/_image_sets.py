@@ -1,6 +1,6 @@
 """Which images a run had, as far as its events tell: their numbers, and in a simulation also digests.
 
-Sites send no digests, and runs of earlier releases have none.
+Sites send no digests, and a stored run may have none.
 """
 
 from collections.abc import Iterable

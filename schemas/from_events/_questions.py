@@ -26,16 +26,14 @@ if TYPE_CHECKING:
     from quorate.schemas.from_events.evaluations import Evaluations
 
 UNREPORTED = "no owner has reported it for this version"
-EARLIER_RELEASE = "the workers were of an earlier release"
+NOT_RECORDED = "the run has not recorded it"
 SCORES_KEPT = "with this privacy, the sites keep their scores"
 OTHER_CLASSES = (
     "no owner has scored both models on a class that both know (that needs test images of such a class, and at a "
-    "site scores per class and Quorate 0.21, or 0.25 if other settings have changed too)"
+    "site scores per class)"
 )
-OTHER_SETTINGS = (
-    "no site has scored it (it has other settings, so a site needs Quorate 0.25 and a policy that allows its method)"
-)
-NO_RECALLS = "{} has sent no recalls (that needs Quorate 0.38, and enough test images for a site's min_count)"
+OTHER_SETTINGS = "no site has scored it (it has other settings, so a site needs a policy that allows its method)"
+NO_RECALLS = "{} has sent no recalls (that needs enough test images for a site's min_count)"
 NO_TEST = "the owners that train have no test images"
 NO_TIME = "the owners had no time for it; raise rounds.deadline_s"
 NOT_ARRIVED = "the owners' comparisons have not arrived"
@@ -58,7 +56,7 @@ class Answers:
         self.without_recalls = evaluations.without_recalls(version)
         baselines = {} if self.without_recalls else self._reported("baselines")
         self.baselines = {owner: Baselines.model_validate(b) for owner, b in baselines.items()}
-        self._of_earlier_releases = baselines.keys() - self._reported("comparisons").keys()
+        self._with_baseline_only = baselines.keys() - self._reported("comparisons").keys()
         self._first: Asked = "equal_classes" if self.is_balanced else "own_images"
         self._has_variants = evaluations.scored_with(version) == "variants"
 
@@ -83,7 +81,7 @@ class Answers:
             equal_classes=None if self.has_captions else self.question("equal_classes"),
             other_owners=self.question("other_owners"),
             personal=personal,
-            counting_images=tuple(sorted(self._of_earlier_releases)),
+            counting_images=tuple(sorted(self._with_baseline_only)),
         )
 
     def _lost(self, owner: str, personal: Predictions) -> tuple[str, ...]:
@@ -148,10 +146,10 @@ class Answers:
         return Question(mean=mean, owners=owners if len(pairs) > 1 else dict.fromkeys(pairs, mean), models=models)
 
     def _why_not(self, asked: Asked) -> str:
-        experiment, is_new = self.experiment, len(self._of_earlier_releases) < len(self.baselines)
+        experiment, is_new = self.experiment, len(self._with_baseline_only) < len(self.baselines)
         reasons: dict[str, object] = {SCORES_KEPT: self.evaluations.keeps_scores}
         reasons[NOT_ARRIVED] = not self.baselines and self._reported(EARLY)
-        reasons[EARLIER_RELEASE] = self.baselines and not is_new
+        reasons[NOT_RECORDED] = self.baselines and not is_new
         if self.by_auc and asked != "earlier" and (reason := self.why_not_compared()):
             return reason
         if asked in ("earlier", "recall_earlier"):
@@ -185,7 +183,7 @@ class Answers:
     def _pairs(self) -> dict[Asked, dict[str, Paired]]:
         """By question and owner. A question that nobody has answered is missing."""
         answers: dict[str, Mapping[Asked, Any]] = self._reported("comparisons")
-        answers |= {owner: self._from_baselines(owner) for owner in self._of_earlier_releases}
+        answers |= {owner: self._from_baselines(owner) for owner in self._with_baseline_only}
         questions = {by_auc: asked for asked, by_auc in BY_AUC.items()}
         pairs = defaultdict[Asked, dict[str, Paired]](dict)
         for owner, answered in sorted(answers.items()):
@@ -215,7 +213,7 @@ class Answers:
         return quantile(RISK_OF_DETAILS, sum(map(len, self._pairs.values())) + classes)
 
     def _from_baselines(self, owner: str) -> dict[Asked, Paired]:
-        """What a worker of an earlier release has measured. It takes each image for a unit.
+        """For an owner whose stored facts have only its baseline. Each image counts as a unit.
 
         With a personal model it reports no variance for the joint one, so that gets the largest that is possible.
         """

@@ -71,14 +71,14 @@ class ReportedDoubt:
 
     @property
     def _prior_temperature(self) -> float:
-        """A run keeps that of the release that began it. A site's own copy follows the site's release."""
+        """A stored run keeps its own. A site's own copy follows the site's `code_version`."""
         run = self.evaluations
         is_new = not behaviours.has_one_prior_temperature(run.code_version)
         is_too_sure = profile_of(run.method).tunes_tower and len(run.classes) == 2 and is_new
         return TUNED_FOR_TWO_CLASSES if is_too_sure else 1.0
 
     def _calibrating(self, sums: PooledDoubt) -> Confidence:
-        """A run that an earlier release has begun ends with the temperature that it would have had there."""
+        """A resumed run ends with the temperature that it would have had without the interruption."""
         uses_folds = not behaviours.calibrates_without_folds(self.evaluations.code_version)
         return sums.folds if sums.folds and uses_folds else sums.validation
 

@@ -47,7 +47,7 @@ class VisitorsChoice:
         return self._is_checked and (self._is_private if has_inner_blocks else self._asked > self.share == 0)
 
     def held_out(self) -> dict[str, float | None]:
-        """Return the accuracies of the held-out owners with a lowered share. None: an older worker has not tried it."""
+        """Return the accuracies of the held-out owners with a lowered share. None: it was not tried there."""
         facts = self.evaluations.facts.get(self.version, {})
         owners = [owner for owner in self.evaluations.held_out if UNMIXED in facts.get(owner, {})]
         if not owners or self._chosen == AS_ASKED:
@@ -99,7 +99,7 @@ class VisitorsChoice:
 
     @property
     def _is_checked(self) -> bool:
-        """A stored run of an earlier release keeps the model that it has delivered."""
+        """A stored run keeps the model that it has delivered."""
         has_only_main = profile_of(self.evaluations.method).tunes_tower or self._model.get("standardise")
         has_one = self._asked or (self._model.get("inner_blocks") and not has_only_main)
         is_new = not behaviours.lacks_visitor_counts(self.evaluations.code_version)

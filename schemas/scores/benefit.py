@@ -15,9 +15,6 @@ from quorate.schemas.scores.class_scores import Share
 Z = 1.96
 """The normal quantile of a 95 % interval."""
 
-BASELINES = ("zero_shot", "local_only", "centralised")
-"""A released name. Quorate itself asks `MethodProfile.baseline`."""
-
 
 class _Accuracies(Frozen):
     zero_shot: Share = Field(description="the frozen backbone, 0 to 1")

@@ -19,10 +19,10 @@ from safetensors.torch import load_file
 
 import quorate
 from quorate.api.functions import read
+from quorate.data.class_names import PUBLISHED
 from quorate.data.encoding.features import Features
 from quorate.data.shapes import generator
 from quorate.discovery.show.new_experiment import DOWNLOAD
-from quorate.learning.class_texts import PUBLISHED
 from quorate.learning.setting import agree
 from quorate.models._inner_blocks import WithStatistics
 from quorate.models._recommended import REVISION

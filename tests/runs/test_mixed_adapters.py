@@ -14,9 +14,11 @@ import quorate
 from quorate.data import packed_images
 from quorate.infra.plugins import load
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.orchestrator.storage.run_folder import find_adapter
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
-from quorate.use.client_model import chosen
+from quorate.use.client_model import adapter_for
 from tests.support.late_site import Broker, go
 from tests.support.toys import COLOURS, TOY, ToyBackbone, paint, setting
 
@@ -70,7 +72,7 @@ def test_every_client_counts_and_every_version_is_refined(name: str) -> None:
     ("client", "shape"), [("flat-0", (2, 48)), ("flat-1", (4, 48)), ("noisy-0", (3, 10)), ("noisy-1", (3, 16))]
 )
 def test_each_client_predicts_with_its_own_adapter_and_backbone(name: str, client: str, shape: tuple[int, int]) -> None:
-    adapter = chosen(Path("runs", name), None, client)
+    adapter = adapter_for(find_adapter(Path("runs", name)), Wanted("", client=client, plugins=()))
     assert shape in [t.shape for t in adapter.tensors.values()]
     assert adapter.facts.backbone.name == PLUGINS[client == "noisy-0"]
     files = [f"images/flat/{colour}/001.png" for colour in sorted(COLOURS)]

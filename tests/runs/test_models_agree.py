@@ -16,8 +16,8 @@ from quorate.infra.formats.safetensors_header import read_metadata
 from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.errors import ConfigError
-from quorate.use.export import bundle
 from quorate.use.scoring.at_sites import experiment_for
+from tests.support import exporting
 from tests.support.embedded import stopped
 from tests.support.mini_clip import save_with_inner_blocks
 from tests.support.site_federation import Federation, command
@@ -276,7 +276,7 @@ def test_start_from_and_the_functions_of_earlier_releases_refuse_it_too(expected
 
 def test_what_only_takes_runs_is_not_disturbed_by_an_export_of_that_name(expected, namesake, tmp_path):
     namesake("joint", "runs/joint/best.safetensors")
-    bundle.export("joint", tmp_path / "export")
+    exporting.export("joint", tmp_path / "export")
     assert predicted(Name(str(tmp_path / "export")))[0] == expected["last"][0]
     assert "joint" in str(quorate.compare(["joint"]))
     assert "wrote" in command("report", "joint", "--html", "--pictures", "new").stderr

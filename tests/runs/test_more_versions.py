@@ -87,6 +87,6 @@ def test_one_that_an_earlier_release_ended_may_lack_updates(images: Path, tmp_pa
     run(two, tmp_path)
     blobs = FileBlobs(tmp_path / "blobs")
     blobs.delete(*blobs.keys(keys.uploads("r", "updates")))
-    with pytest.raises(ConfigError, match="was ended by an earlier release and cannot go on"):
+    with pytest.raises(ConfigError, match="cannot go on, because its last updates were deleted"):
         run(small(images, **REMEMBERS), tmp_path)
     assert Commits("r", blobs).final() is not None

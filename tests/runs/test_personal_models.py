@@ -16,9 +16,10 @@ from quorate.infra.runtime import Runtime
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
-from quorate.use.client_model import chosen
+from quorate.use.client_model import adapter_for
 from quorate.workers.execution import private_state
 from quorate.workers.scoring import evaluator
 from tests.support.embedded import ignore
@@ -97,7 +98,7 @@ def test_a_personal_model_is_exported_and_a_damaged_one_is_refused(rows, monkeyp
     with pytest.raises(ConfigError, match="missing or damaged"):
         quorate.load(result.folder, client="flat").predict(file)
     with pytest.raises(ConfigError, match="the adapter file alone"):
-        chosen(Path(shutil.copy(result.adapter_file, "copy.safetensors")), None, "flat")
+        adapter_for(Path(shutil.copy(result.adapter_file, "copy.safetensors")), Wanted("", client="flat", plugins=()))
 
 
 def test_the_personal_model_of_a_site_stays_there(rows, tmp_path, monkeypatch):

@@ -27,7 +27,7 @@ from quorate.orchestrator.storage.run_folder import read_report
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.use.export import bundle, model_card
-from tests.support import embedded
+from tests.support import embedded, exporting
 from tests.support.card_data import DESCRIBED, event, told
 from tests.support.dicom_files import dicom
 from tests.support.odd_images import picture, png, saved, tiff
@@ -99,7 +99,7 @@ def ran(folder: Path, name: str, method: dict[str, object], backbone: dict[str, 
 def exported(folder: Path, name: str, method: dict[str, object], backbone: dict[str, object]) -> Path:
     """The folder of its export, made where the images have gone."""
     run, to = ran(folder, name, method, backbone), folder / f"{name}-exported"
-    bundle.export(str(run), to)
+    exporting.export(str(run), to)
     return to
 
 
@@ -211,7 +211,7 @@ def test_it_holds_no_path_of_an_adapters_own_backbone(
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{tmp_path / 'blobs'}")
     images = sorted((folder / "images").rglob("*.png"))[:1]
     for client in ("flat-0", "noisy-0"):
-        bundle.export(str(run), tmp_path / client, client=client)
+        exporting.export(str(run), tmp_path / client, client=client)
         assert [p.name for p in (tmp_path / client).rglob("*.*") if str(folder).encode() in p.read_bytes()] == []
     predict(tmp_path / "noisy-0", images)
     predict(tmp_path / "flat-0", images, f"--weights={folder / 'mini.pt' if form == 'file' else saved_to}")
@@ -265,7 +265,7 @@ def test_the_script_alone_says_how_it_is_used(gate: Path) -> None:
 def test_a_folder_that_is_there_is_not_touched(folder: Path, tmp_path: Path) -> None:
     run = ran(folder, "again", {"name": "zero_shot"}, {"name": "tiny"})
     with pytest.raises(ConfigError, match="exists already"):
-        bundle.export(str(run), tmp_path)
+        exporting.export(str(run), tmp_path)
     assert list(tmp_path.iterdir()) == []
 
 
@@ -273,7 +273,7 @@ def test_what_cannot_be_exported_leaves_nothing(folder: Path, tmp_path: Path) ->
     toy = "tests.support.toys:ToyBackbone"
     run = ran(folder, "toy", {"name": "fedclip"}, {"name": toy})
     with pytest.raises(ConfigError, match="not a CLIP of open_clip"):
-        bundle.export(str(run), tmp_path / "out" / "made", plugins=[toy])
+        exporting.export(str(run), tmp_path / "out" / "made", plugins=[toy])
     assert list((tmp_path / "out").iterdir()) == []
 
 
@@ -281,7 +281,7 @@ def test_what_cannot_be_exported_leaves_nothing(folder: Path, tmp_path: Path) ->
 def test_a_run_that_is_not_here_is_one_clear_line(run: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     with pytest.raises(ConfigError, match="there is no run, export or adapter file"):
-        bundle.export(run, tmp_path / "made")
+        exporting.export(run, tmp_path / "made")
 
 
 def test_a_published_backbone_is_named_by_its_tag_and_not_copied() -> None:
@@ -327,7 +327,7 @@ def test_a_clients_own_model_is_exported_and_as_accurate_as_the_report_says(
     alone: Path, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{folder / 'alone' / 'blobs'}")
-    which, included = bundle.export(str(alone), tmp_path / "made").splitlines()
+    which, included = exporting.export(str(alone), tmp_path / "made").splitlines()
     assert "untrained" in which and included == model_card.PERSONAL_INCLUDED
     assert {p.name for p in (tmp_path / "made" / "clients").iterdir()} == {"flat-0", "noisy-0"}
     asked = experiment(folder / "images")
@@ -353,7 +353,7 @@ def test_two_clients_models_differ_and_everybody_elses_is_version_0(
     alone: Path, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{folder / 'alone' / 'blobs'}")
-    bundle.export(str(alone), tmp_path / "made")
+    exporting.export(str(alone), tmp_path / "made")
     clients = [tmp_path / "made" / "clients" / name / "adapter.safetensors" for name in ("flat-0", "noisy-0")]
     first, second = (read_adapter(path) for path in clients)
     assert set(first.tensors) == {"private.weight", "private.bias"} and first.facts.client == "flat-0"
@@ -365,7 +365,7 @@ def test_the_model_of_one_client_is_exported_alone(
     alone: Path, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{folder / 'alone' / 'blobs'}")
-    bundle.export(str(alone), tmp_path / "made", client="flat-0")
+    exporting.export(str(alone), tmp_path / "made", client="flat-0")
     assert read_adapter(tmp_path / "made" / "adapter.safetensors").facts.client == "flat-0"
     assert not (tmp_path / "made" / "clients").exists()
     page = (tmp_path / "made" / "README.md").read_text()
@@ -379,7 +379,7 @@ def test_where_the_clients_own_models_do_not_lie_it_is_said(
     asked = experiment(folder / "images", method={"name": "local_only"}, rounds=ROUNDS, seed=1)
     embedded.run(asked, tmp_path, name=name)  # under the same name too it is another run
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{tmp_path / 'blobs'}")
-    bundle.export(str(alone), tmp_path / "made")
+    exporting.export(str(alone), tmp_path / "made")
     assert model_card.PERSONAL_MISSING in (tmp_path / "made" / "README.md").read_text()
     assert not (tmp_path / "made" / "clients").exists()
 

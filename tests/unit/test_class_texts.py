@@ -8,6 +8,7 @@ import torch
 import yaml
 
 from quorate.api.functions import read
+from quorate.data.class_names import join_quoted, names_without_words
 from quorate.data.encoding.features import Features
 from quorate.data.shapes.things import THINGS
 from quorate.infra.plugins import load, with_defaults
@@ -17,8 +18,6 @@ from quorate.learning.class_texts import (
     CutPrompt,
     check_classes,
     cut_prompts,
-    join_quoted,
-    names_without_words,
 )
 from quorate.learning.setting import agree
 from quorate.models import _clip

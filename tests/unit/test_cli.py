@@ -318,7 +318,7 @@ def test_predict_classifies_what_can_be_read_and_names_what_cannot(quorate: Quor
     no_flag, cut, notes, left_out = said.err.splitlines()
     assert no_flag.startswith("note: ") and no_flag.removeprefix("note: ") == (
         "this model has no flag for unfamiliar images (that needs a new logistic run without privacy, "
-        "on 50 training images and 10 validation images or patients, with all sites on 0.9 or later)"
+        "on 50 training images and 10 validation images or patients)"
     )
     assert cut.startswith("quorate: cannot read mine/blue/cut.png: ") and "cannot read mine/notes.txt" in notes
     assert left_out == "note: left out 1 of 18 files (not images): mine/notes.txt"

@@ -130,7 +130,7 @@ def test_a_run_that_starts_from_another_names_the_classes_that_got_worse_or_were
 
 def test_only_the_owners_of_an_earlier_release_are_said_to_count_images():
     said = list(verdicts(report(ann=answering(0.9), bob=owner(0.9))))
-    assert said[0] == "workers of an earlier release count images, not patients, at bob"
+    assert said[0] == "the intervals count images, not patients, at bob"
 
 
 def test_a_second_owner_with_the_same_patients_does_not_narrow_the_mean():

@@ -78,12 +78,10 @@ log = structlog.get_logger()
 class ClientTask(TaskInputs):
     """What a worker does for the clients of a task: first `encode`, then `train` or `evaluate`.
 
-    keep: gets the results of an evaluation too. It serves programs of earlier releases.
     on_scores: gets the results of an evaluation before the owners fit their own models, which can take long.
     gate: that of a site.
     """
 
-    keep: Callable[[Sequence[ClientResult]], None] = lambda _: None
     on_scores: Callable[[Sequence[ClientResult]], None] = lambda _: None
     gate: Gate | None = None
 
@@ -113,9 +111,7 @@ class ClientTask(TaskInputs):
 
     def evaluate(self) -> Iterator[ClientResult]:
         """The results of all clients, in order, with all scores. Raises store errors and faults of this machine."""
-        results = self._evaluator.evaluate()
-        self.keep(list(results))
-        yield from results
+        yield from self._evaluator.evaluate()
 
     def encode(self) -> int:
         """Encode the images of all clients that have a use for features. Returns how many were encoded."""

@@ -163,7 +163,7 @@ class RunData:
 
     def _listed(self, *, refresh: bool) -> Images:
         images = self._lists.get(self.key, lambda: with_contents(self._read()), refresh=refresh)
-        return with_contents(images)  # a list of Quorate 0.3 lacks them
+        return with_contents(images)  # a stored list may lack them
 
     def _read(self) -> Images:
         # Any plugin may be named here: in the pool the experiment names it, at a site the site itself.

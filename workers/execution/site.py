@@ -229,7 +229,7 @@ def _files(root: Path) -> Iterator[tuple[str, Path]]:
     """The files under a folder with their relative names, or the one file."""
     if is_file(root):
         yield root.name, root
-    # Not `folder_walk`: workers of different releases compare their claims in a rolling upgrade, so all must list
-    # the same files.
+    # Not `folder_walk`: a site's workers compare their claims, so this list must stay the same when one of them is
+    # upgraded.
     for folder, _, files in os.walk(root):
         yield from ((str(Path(folder, name).relative_to(root)), Path(folder, name)) for name in files)

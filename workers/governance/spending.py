@@ -4,7 +4,7 @@ A Gaussian release with sensitivity 1 and the noise z has the *cost* 1 / z^2. Co
 is chosen after the earlier ones, as long as their sum stays below a fixed limit (Smith and Thakurta, arXiv 2210.17520).
 A unit is either trained on or tested on, so a run costs the larger of its two sums.
 
-A line without `noise_multiplier` is older than release 0.32, or has privacy per owner. It charges its run's whole
+A line without `noise_multiplier` has privacy per owner, or was stored without its noise. It charges its run's whole
 epsilon, and such charges are simply added. So are their deltas, which the ledger does not know.
 """
 

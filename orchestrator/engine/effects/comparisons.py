@@ -24,7 +24,7 @@ def unusable_own_model(result: ClientResult, task: OpenTask, run: str) -> str:
 def earlier_models(plan: Plan, commits: Commits) -> dict[str, BlobRef]:
     """Return the models of `start_from` by `<input>/<group>`. Version 0 keeps them for good. Raises BlobError.
 
-    Releases before 0.25 stored no facts of them, so such a run compares only if its own method can stand in.
+    A stored run may have them by group alone, without their facts. It compares only if its own method can stand in.
     """
     if not plan.experiment.start_from:
         return {}

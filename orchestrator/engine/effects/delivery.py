@@ -4,7 +4,7 @@ A worker sends the scores in an early manifest, and again in its answer. Only th
 nothing counts twice. Until the run ends, the store has the scores beside the journal, for `predict` and `export`.
 
 The delivered model has its final calibration and thresholds. Personal models, the search for near copies and the best
-version come later. If a worker is older than 0.23, or its task has several variants, the model waits for its answer.
+version come later. If a task has several variants, the model waits for its answer.
 """
 
 import time

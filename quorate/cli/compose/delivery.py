@@ -81,7 +81,7 @@ class Copier:
             entry = self.record / f"{run}.{digest(report)}"
             if exists(entry):
                 return entry.read_text(encoding="utf-8"), False
-            # An earlier release has kept no record, and a crash may have come between the copy and its entry.
+            # A copy may lack its entry, for example after a crash between the two.
             earlier = next((copy for copy in matching(self.results, f"{run}*") if _report_in(copy) == report), None)
             copy = earlier or copy_with_page(FOLDER / run, self.results)
             write_whole(entry, copy.name.encode())

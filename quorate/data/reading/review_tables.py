@@ -128,7 +128,7 @@ def review_columns(file: Path) -> list[str]:
 
 
 def listing_of(data: Data) -> Path | None:
-    """Return the table of a review that is the data set itself, as after `--apply` before release 0.18."""
+    """Return the table of a review that is the data set itself, as a stored experiment may have it."""
     file = Path(str(data.params.get("file", "")))
     return file if review_columns(file) else None
 

@@ -92,7 +92,7 @@ def _renamed_labels(before: Members, images: Images) -> Relabelled:
 
 
 def _by_folders(images: Images, record: SplitRecord, known: Sequence[str]) -> Members:
-    """The earlier classes as far as a record before release 0.21 shows them: its names of images hold their folders.
+    """The earlier classes as far as a record without `labels` shows them: its names of images hold their folders.
 
     It finds the images that have left the folder of a class that is gone, and have kept their file names.
     """

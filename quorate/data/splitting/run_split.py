@@ -97,11 +97,11 @@ class Splitter:
         return replace(self, seed=earlier.seed, uses_all_labels=earlier.has_folds and self.uses_all_labels)
 
     def owners(self, images: Images, record: SplitRecord | None) -> Owners:
-        """The owners in a run with this record. Runs of Quorate 0.3 have none."""
+        """The owners in a run with this record. Without one, the seed decides."""
         if record is None:
             return self._drawn(images)
         images = recorded_images(with_contents(images), record)
-        if images.groups and not record.keeps_groups:  # an earlier release made it, which could not read DICOM
+        if images.groups and not record.keeps_groups:  # it was made without the groups of DICOM files
             images = replace(images, is_pinned=True, groups=images.groups if any(images.groups) else ())
         drawn = self._drawn(images)
         recorded = as_recorded(drawn, record)

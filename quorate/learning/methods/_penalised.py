@@ -25,7 +25,7 @@ class Penalised(Training):
 
 
 class PenalisedTraining(LocalTraining):
-    """A run chooses the unit when it begins, and stores it in its setting. So runs of earlier releases keep theirs."""
+    """A run chooses the unit when it begins, and stores it in its setting. So a resumed run keeps it."""
 
     params: Penalised
     strengths: tuple[str, ...] = ()

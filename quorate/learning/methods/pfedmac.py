@@ -155,7 +155,7 @@ class PFedMac(PenalisedTraining):
 
         (batches,) = client.steps.choose(outer_steps, order)
         model.train()
-        copy = self.solve(model, client.incoming, origin, map(on_batch, batches), lr, **_in_unit(length))
+        copy = self.solve(model, client.incoming, origin, map(on_batch, batches), lr, length=length)
         model.eval()
         if client.private and distance(copy, origin) > GROWTH * before:
             raise ConfigError("pfedmac diverges: the model has grown tenfold in one task", hint="lower lam or eta")
@@ -164,7 +164,7 @@ class PFedMac(PenalisedTraining):
         shared = self.restore(setting, client.group, client.incoming)
         update = make_update(client, recipe, changed, loss=loss, validation=accuracy(shared, client.val))
         own = cloned(model.state_dict())
-        density = self.density(own, origin, **_in_unit(length))
+        density = self.density(own, origin, length=length)
         return replace(update, metrics=update.metrics | {"density": density}, private=own)
 
     def solve(
@@ -182,7 +182,7 @@ class PFedMac(PenalisedTraining):
             for _ in range(p.inner_steps):
                 optimiser.zero_grad()
                 backward()
-                for name, slope in self.pull(theta, copy, origin, **_in_unit(length)).items():
+                for name, slope in self.pull(theta, copy, origin, length=length).items():
                     theta[name].grad = slope if (g := theta[name].grad) is None else g + slope
                 optimiser.step()
             copy = {name: w + p.eta * p.lam * (theta[name].detach() - w) for name, w in copy.items()}
@@ -240,11 +240,6 @@ class PFedMac(PenalisedTraining):
 def distance(model: Tensors, origin: Tensors) -> float:
     """The L2 distance between two models."""
     return norm({name: model[name] - t for name, t in origin.items()})
-
-
-def _in_unit(length: float) -> dict[str, float]:
-    """The argument `length`, unless it is 1: subclasses from before 0.25 do not take it."""
-    return {} if length == 1 else {"length": length}
 
 
 def largest(tensors: Tensors, share: float) -> Tensors:

@@ -184,7 +184,7 @@ def _curve(accuracies: Iterable[tuple[int, float | None]], times: Mapping[int, f
 
 
 def _validation(evaluations: Evaluations, timeline: RunTimeline) -> list[tuple[int, float | None]]:
-    """By version. Workers of earlier releases report it only with their updates, for the version before."""
+    """By version. A stored run may have it only with its updates, for the version before."""
     if profile_of(evaluations.method).sums_validation_images:  # the model has learned from them
         return []
     scores = [(version, evaluations.validation(version)) for version in sorted(evaluations.facts)]

@@ -1,6 +1,5 @@
 """The section of a model card that says what has left the sites, and which guarantee the model has."""
 
-import re
 from collections.abc import Iterator, Sequence
 from math import sqrt
 
@@ -11,6 +10,7 @@ from quorate.schemas.disclosure import in_words
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.migrations import reports as stored_reports
 from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent, unit_word
 from quorate.schemas.report import Report
 from quorate.use.export._markdown import text
@@ -46,11 +46,6 @@ EARLIER_MODEL = (
     "had no privacy, this one has none for the earlier images either."
 )
 
-BEFORE_0_4 = (
-    "The run began before Quorate 0.4. Sites then also sent their host names, the names of all domains, and plain "
-    "hashes of files and of private state, which can confirm a guess."
-)
-
 
 def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluations: Evaluations) -> Iterator[str]:
     """The paragraphs."""
@@ -66,8 +61,8 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
         yield "Image files and their names never left the sites. The run could get from a site:"
     yield "\n".join(f"- {item}" for item in in_words(experiment))
     yield f"The updates are those of the method (transforms applied to them: {text(transforms)}). {sends}".strip()
-    if sites and re.match(r"0\.[0-3]\.", report.code_version):
-        yield BEFORE_0_4
+    if sites:
+        yield from stored_reports.former_disclosures(report.code_version)
     if report.split_numbers or started.has_split_numbers:
         yield f"The updates were masked, but this run {SPLIT_NUMBERS}."
     elif started.has_coarse_numbers:

@@ -3,7 +3,7 @@
 import contextlib
 import json
 import shutil
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -43,7 +43,6 @@ from quorate.use.export import _card_privacy, _self_check, decoding_copy, model_
 from quorate.use.export.export_copy import copy_export
 from quorate.use.export.onnx_files import write_onnx
 from quorate.use.open_model import Opened, open_file, site_weights
-from quorate.use.result_lookup import find_result
 
 SIBLINGS = '''
 here = pathlib.Path(__file__).resolve().parent
@@ -189,16 +188,6 @@ INPUT = {
     False: ("images", "image"),
 }
 """The input of `adapter.pt2` and how load.py makes it from an image, by whether the method learns from features."""
-
-
-def export(
-    run: str, to: Path, *, group: str | None = None, client: str | None = None, weights: Path | None = None,
-    plugins: Collection[str] | None = (), best: bool = False, onnx: bool = False, site: Path | None = None,
-    error_rate: float | None = None,
-) -> str:  # fmt: skip
-    """For programs of earlier releases: `export_file` with the name or the folder of a run."""
-    wanted = Wanted(str(run), None, best, client, site, error_rate, group, weights, plugins)
-    return export_file(find_result(wanted, needs_run=True).file, wanted, to, onnx=onnx)
 
 
 @standard_settings()

@@ -58,7 +58,7 @@ def _trained(model: Opened, site_file: Path | None) -> Trained:
     with suppress(ConfigError):
         if not data and (site := site_here(site_file)) and SiteRecords(site.private).read(model.adapter.facts.run):
             data = read_site(Path(file)).data.model_dump(mode="json")
-    with suppress(ValueError):  # no data are on record, or a later release has written them
+    with suppress(ValueError):  # no data are on record, or they cannot be read
         recipe = recipe_of(Data.model_validate(data), opens_tables=False) or Recipe()
         return Trained(recipe, is_known=not (recipe.file and is_of_review(recipe.file)), file=file)
     return Trained(Recipe(), is_known=False)

@@ -218,7 +218,7 @@ def _is_named(role: str, choices: Choices) -> bool:
 
 
 def _class_field(recipe: Recipe) -> tuple[bool, Option | None]:
-    """Whether a table lists the images, and the option for its classes. Older runs do not name the usual columns."""
+    """Whether a table lists the images, and the option for its classes. A run need not name the usual columns."""
     is_usual = plain(recipe.main_column(recipe.target)) in ("label", "labels", "2", "column2")
     return bool(recipe.file), None if is_usual else option_for(recipe, "class")
 

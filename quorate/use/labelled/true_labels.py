@@ -157,7 +157,7 @@ def with_one_class(recipe: Recipe, images: Images, known: Sequence[str]) -> Reci
     column, cells = Column(MAIN, recipe.main_column("labels")), _label_cells(recipe)
     single = recipe.with_role("class", column)
     if any(map(CHOICES.fullmatch, cells)):
-        if any(map(CHOICES.fullmatch, known)):  # older runs have learned such lists as classes
+        if any(map(CHOICES.fullmatch, known)):  # a stored run may have learned such lists as classes
             return single
         return single.with_role("skip", *recipe.roles.get("skip", ()), Selection(column, "{*choices*}"))
     has_several = any(re.search(r"[|;,\[]", cell) for cell in cells) or any(labels[1:] for labels in images.texts)

@@ -131,7 +131,7 @@ class Protocol:
     def parse(self, body: bytes, json_length: str | None = None) -> Inference:
         """The request in a body. json_length: the header of one with binary data. Raises ValueError with the reason.
 
-        A request in JSON alone gets JSON alone, whatever its parameters say: programs of earlier releases rely on it.
+        A request in JSON alone gets JSON alone, whatever its parameters say: plain clients rely on it.
         """
         text, data = (body, memoryview(b"")) if json_length is None else binary_tensors.split(body, json_length)
         if json_length is None or not (data or b'"binary_data_size"' in text):

@@ -1,0 +1,10 @@
+"""Exports a run without the command line."""
+
+from quorate.orchestrator.storage.model_lookup import Wanted, find_result
+from quorate.use.export.bundle import export_file
+
+
+def export(run, to, *, client=None, plugins=()):
+    """Return what the export says."""
+    wanted = Wanted(str(run), client=client, plugins=plugins)
+    return export_file(find_result(wanted, needs_run=True).file, wanted, to, onnx=False)
