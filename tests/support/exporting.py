@@ -1,7 +1,8 @@
 """Exports a run without the command line."""
 
-from quorate.orchestrator.storage.model_lookup import Wanted, find_result
+from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.use.export.bundle import export_file
+from quorate.use.result_lookup import find_result
 
 
 def export(run, to, *, client=None, plugins=()):
