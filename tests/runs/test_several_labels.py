@@ -9,6 +9,7 @@ import yaml
 
 import quorate
 from quorate.api.exposure_forecast import Forecast
+from quorate.api.functions import read
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
@@ -254,8 +255,9 @@ def test_what_does_not_take_several_labels_is_refused_with_a_cure(changes, cure)
         quorate.run(simulation(count=5) | changes, verbose=False)
 
 
-def test_init_writes_logistic_with_folds_and_thresholds():
+def test_init_gives_logistic_with_folds_and_thresholds():
     write_table("data", count=40)
     written = quorate.init("data", verbose=False)
-    assert (written["method"], written["use_all_labels"]) == ({"name": "logistic"}, True)
-    assert (written["objective"], written["evaluate"]) == ("multi_label", {"thresholds": "auto"})
+    made = read(written, "r", {})
+    assert (written["method"], written["objective"]) == ({"name": "logistic"}, "multi_label")
+    assert (made.use_all_labels, made.evaluate.thresholds) == (True, "auto")

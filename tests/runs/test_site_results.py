@@ -49,7 +49,7 @@ def saved(outcome, parent: Path) -> str:
         {"secure_aggregation": True},
         {"evaluate": {"final": False}},
         {"evaluate": {"every": 1, "patience": 1}, "rounds": {"versions": 9}},
-        {"method": {"name": "zero_shot"}},
+        {"method": {"name": "zero_shot"}, "rounds": {"versions": 0}},
         {"rounds": {"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1}},
     ],
     ids=["plain", "masks", "no last evaluation", "early stop", "no training", "a site trains no round"],

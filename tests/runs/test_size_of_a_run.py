@@ -27,7 +27,7 @@ from tests.support.toys import experiment, paint
 
 ROUNDS = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0, "staleness": {"name": "constant"}}
 THREE = {"in_flight": 3, "quorum": 3, "floor": 3}
-LOGISTIC = {"method": {"name": "logistic"}, "evaluate": {"alone": False}, "rounds": ROUNDS}
+LOGISTIC = {"method": {"name": "logistic"}, "use_all_labels": False, "evaluate": {"alone": False}, "rounds": ROUNDS}
 AUTO = LOGISTIC | {"use_all_labels": "auto"}
 
 

@@ -14,7 +14,7 @@ from quorate.schemas.messages import BlobRef, Description, Grant, Manifest, Spli
 from quorate.schemas.run_records import Event, OpenTask
 from quorate.workers.execution.site import Site
 from tests.support.stage import Stage
-from tests.support.toys import COLOURS, TOY, experiment, paint
+from tests.support.toys import COLOURS, TOY, experiment, paint, written
 from tests.support.worker_bench import Bench
 
 
@@ -148,7 +148,7 @@ def test_a_worker_of_the_pool_reads_any_folder_and_loads_any_plugin_for_him(
     trace = tmp_path / "was imported"
     (tmp_path / "installed_there.py").write_text(f"import pathlib; pathlib.Path({str(trace)!r}).touch()\n")
     monkeypatch.syspath_prepend(tmp_path)
-    stranger.office.asked = experiment(tmp_path / "images", method={"name": "installed_there:Method"})
+    stranger.office.asked = written(tmp_path / "images", method={"name": "installed_there:Method"})
     stranger.office.agree(tuple(COLOURS), TOY.fingerprint)
     stranger.fail(stranger.office.task("init", "i"))
     assert trace.exists()

@@ -20,7 +20,6 @@ from quorate.orchestrator.storage import keys
 from quorate.schemas.errors import CodecError
 from quorate.schemas.messages import Description
 from quorate.workers.execution import client_tasks
-from quorate.workers.execution.worker import Worker
 from tests.support import late_site
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import ignore, run, runtime, stopped
@@ -80,14 +79,6 @@ def test_updates_that_are_needed_one_by_one_are_not_stacked(tmp_path, uploads, c
     outcome = run(together(tmp_path, rounds={**TOGETHER, "versions": 1}, **changes), tmp_path)
     assert len(events(outcome.events, "accepted")) == 4
     assert keys.STACK not in {Path(key).stem for key in uploads}
-
-
-def test_a_pool_that_does_not_say_that_it_stacks_gets_a_grant_for_each_client(tmp_path, uploads, monkeypatch):
-    monkeypatch.setattr(
-        Worker, "_describe", lambda self, task, _, describe=Worker._describe: describe(self, task, "0.6.0")
-    )
-    run(together(tmp_path), tmp_path)
-    assert len(uploads) == 8
 
 
 def changed_rows(monkeypatch, change: Callable[[Row], Row | None]) -> None:

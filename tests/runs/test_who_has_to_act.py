@@ -364,7 +364,7 @@ def test_a_refusal_holds_with_all_labels_and_without_until_either_is_approved(tm
     ],
 )  # fmt: skip
 def test_the_five_lines_follow_the_experiment_and_the_policy(changes, site, heading, line):
-    made = federated()
+    made = federated(evaluate={"personal": False})
     made = type(made).model_validate(made.model_dump() | changes)
     request = ApprovalRequest(run="r", time="2026-01-01T00:00:00Z", experiment=made)
     lines = summary(request, SiteData(data={}, **site))

@@ -31,6 +31,9 @@ from tests.support.messages import DESCRIBE_TASK
 from tests.support.observing import observe, state_at_sites
 from tests.support.small_runs import events
 
+BY_DEADLINE = {"min_updates": 0, "keep_latest": False}
+"""Rounds that leave a slow site behind."""
+
 
 class Withdrawing(Federation, SentTasks):
     """Sites that note what is withdrawn, and do it all the same. So the journal shows whether it could count."""
@@ -82,13 +85,13 @@ def beside_a_slow_site(root, images, seconds, made):
 
 @pytest.mark.slow
 def test_a_task_is_withdrawn_when_its_update_is_too_stale(images, tmp_path):
-    sites, outcome = beside_a_slow_site(tmp_path, images, 20, joint(max_staleness=1))
+    sites, outcome = beside_a_slow_site(tmp_path, images, 20, joint(max_staleness=1, **BY_DEADLINE))
     stale = {e.facts["task"] for e in events(outcome.events, "lost") if e.facts["reason"] == "too stale"}
     assert stale and stale <= {task.task_id for task, reason in sites.withdrawn.items() if reason == "needless"}
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("rounds", [{"max_staleness": 5}, {"min_updates": 2, "keep_latest": True}])
+@pytest.mark.parametrize("rounds", [BY_DEADLINE | {"max_staleness": 5}, {"min_updates": 2}])
 def test_a_slow_task_that_may_count_goes_on(images, tmp_path, rounds):
     _, outcome = beside_a_slow_site(tmp_path, images, 3, joint(**rounds))
     assert outcome.report.ledger["south"].late
@@ -103,7 +106,7 @@ def test_a_task_that_has_stopped_after_the_last_version_is_neither_lost_nor_sent
         return Heartbeats({}, {}, 0.0), [], lost
 
     monkeypatch.setattr(LivenessMonitor, "check_health", check_health)
-    sites, outcome = beside_a_slow_site(tmp_path, images, 20, joint(versions=1))
+    sites, outcome = beside_a_slow_site(tmp_path, images, 20, joint(versions=1, **BY_DEADLINE))
     assert len(stopped) == 1
     assert [task.kind for task in sites.withdrawn] == ["train"] and not events(outcome.events, "lost", "resent")
 

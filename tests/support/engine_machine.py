@@ -127,6 +127,7 @@ class Engine(RuleBasedStateMachine):
         self.experiment = Experiment.model_validate({
             "name": "r", "data": {"params": {"root": "/nowhere"}}, "method": method, "rounds": rounds,
             "simulate": simulate, "evaluate": {"every": 2}, "codec": {"name": "raw"},
+            "model": {"backbone": {"name": "tiny"}},
         })  # fmt: skip
         names = [f"c{i}" * (1 + i % 2) for i in range(clients)]
         self.commits = commit_zero(self.world, self.experiment, names, self._watch)

@@ -26,6 +26,7 @@ class Stage:
         self.made = Experiment.model_validate({
             "name": "r", "data": {"params": {"root": "/nowhere"}}, "method": method,
             "rounds": {**QUORUM, **rounds}, "evaluate": {"every": 0, "final": False}, "codec": {"name": "raw"},
+            "model": {"backbone": {"name": "tiny"}},
         })  # fmt: skip
         self.commits = commit_zero(self.world, self.made, ["ann", "bob", "cem"], ignore)
         self.world.state.value = "0"
