@@ -14,6 +14,7 @@ from quorate.api.functions import read
 from quorate.learning.inference.adapter_file import read_adapter
 from quorate.learning.method import Method, Traits, Update
 from quorate.schemas import zero_shot_share
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.scores.visitors import MixCounts
 from tests.support.mini_clip import mini
 from tests.support.site_federation import TOY
@@ -149,15 +150,15 @@ def test_an_export_has_the_mix_for_visitors(briefly, monkeypatch):
     assert "`visitors/`" in (exported / "README.md").read_text()
 
 
-def test_a_method_with_variants_or_personal_models_ignores_the_key():
+def test_a_method_with_variants_or_personal_models_refuses_the_key():
     values = {
         "data": {"params": {"root": "images"}},
         "model": {"backbone": {"name": TOY}, "zero_shot_for_visitors": 0.5},
     }
-    shares = {
-        m: read(values | {"method": m}, None, {}).model.zero_shot_for_visitors for m in ("licfl", "pfedmac", "gda")
-    }
-    assert shares == {"licfl": 0, "pfedmac": 0, "gda": 0.5}
+    assert read(values | {"method": "gda"}, None, {}).model.zero_shot_for_visitors == 0.5
+    for method in ("licfl", "pfedmac"):
+        with pytest.raises(ConfigError, match=f"zero_shot_for_visitors is 0.5, but method {method}"):
+            read(values | {"method": method}, None, {})
 
 
 @pytest.mark.slow

@@ -13,6 +13,7 @@ from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.engine.effects.events import late_site_warnings
 from quorate.orchestrator.experiment import loader, vote_rules
 from quorate.orchestrator.experiment.vote_rules import Voter
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import Description, Split
 from tests.support.findings import FINDINGS, Hospitals, draw, write_table
 from tests.support.site_federation import TOY
@@ -87,8 +88,8 @@ def test_the_warning_comes_exactly_if_the_aggregator_drops_the_change(name, reco
 
 def test_a_small_quorum_leaves_fewer_votes_unless_the_latest_models_stay():
     rounds = {"quorum": 3, "floor": 3}
-    assert warned(at_sites("trimmed_mean", rounds=rounds), 2)
-    assert not warned(at_sites("trimmed_mean", rounds=rounds | {"keep_latest": True}), 2)
+    assert warned(at_sites("trimmed_mean", rounds=rounds | {"keep_latest": False}), 2)
+    assert not warned(at_sites("trimmed_mean", rounds=rounds), 2)
     assert warned(at_sites("median", rounds={"quorum": 4, "floor": 3}), 2), "all five may answer in time"
 
 
@@ -98,9 +99,15 @@ def test_images_count_only_where_they_are_weights():
     assert warned(at_sites("geometric_median", method=uniform), 1, images=90) and warned(at_sites(), 1, images=90)
 
 
-@pytest.mark.parametrize("method", ["fedprox", "fedclip", "fedlalr", "local_only", "zero_shot"])
-def test_only_methods_that_share_updates_are_warned_of(method):
-    assert bool(warned(at_sites(method=method), 1)) == method.startswith("fed")
+@pytest.mark.parametrize("method", ["fedprox", "fedclip", "fedlalr"])
+def test_methods_that_share_updates_are_warned_of(method):
+    assert warned(at_sites(method=method), 1)
+
+
+@pytest.mark.parametrize("method", ["local_only", "zero_shot"])
+def test_other_methods_refuse_the_aggregator(method):
+    with pytest.raises(ConfigError, match=f"aggregator median has no effect, because method {method}"):
+        at_sites(method=method)
 
 
 def test_a_mean_warns_of_a_label_with_very_little_weight():

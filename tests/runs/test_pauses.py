@@ -8,9 +8,8 @@ from quorate.orchestrator.engine.core.site_status import ABSENT_S
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.preflight import floor_warnings
 from quorate.orchestrator.run import execute
-from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobUnavailable, ConfigError
-from quorate.schemas.experiment import WEEK_S, Setting
+from quorate.workers.governance.approvals import experiment_hash
 from tests.support.embedded import Killed
 from tests.support.hospitals import NIGHT_S, Federation, Trouble, assert_sites_survive_crashes, federated, painted
 from tests.support.small_runs import events
@@ -169,8 +168,8 @@ def test_so_does_one_at_the_start_or_at_the_end(images, tmp_path, undisturbed, k
     assert (report.adapter_sha256, report.accuracy) == (undisturbed.adapter_sha256, undisturbed.accuracy)
 
 
-def test_workers_and_hashes_do_not_see_pause_s():
-    assert b"pause_s" not in canonical(federated(pause_s=WEEK_S)) + canonical(Setting(experiment=federated(pause_s=5)))
+def test_another_pause_s_needs_no_new_approval():
+    assert experiment_hash(federated(pause_s=5)) == experiment_hash(federated())
 
 
 def test_check_warns_if_the_floor_needs_every_site():

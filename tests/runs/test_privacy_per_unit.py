@@ -36,7 +36,8 @@ from tests.support.embedded import Fuse, Fused, Killed, ignore, run
 from tests.support.private_site import METHOD, PLUGINS, PRIVACY, ROUNDS, Hospital, folder
 from tests.support.run_audit import whole
 from tests.support.small_runs import events, small
-from tests.support.toys import experiment, paint, table
+from tests.support.toys import TOY, experiment, paint, table, written
+from tests.support.worker_bench import CLASSES
 
 SITES = ("north", "south", "west")
 
@@ -46,11 +47,12 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return paint(tmp_path_factory.mktemp("images"))
 
 
-def test_an_update_leaves_with_all_the_noise_and_fresh_noise_each_version(tmp_path: Path, images: Path) -> None:
-    site = Hospital(tmp_path, folder(images))
-    unused = torch.cat([torch.cat([u[OFFSETS][1:], u[GRADIENT]]) for u in map(site.train, range(3))])  # zeros
-    assert float(unused.std()) == pytest.approx(site.noise, rel=0.2)  # six standard errors of 510 numbers
-    assert len(unused.unique()) > 500
+@pytest.mark.parametrize("params", [{}, {"adaptive": False}], ids=["adaptive", "plain"])
+def test_an_update_leaves_with_all_the_noise_and_fresh_noise_each_version(tmp_path: Path, images: Path, params) -> None:
+    site = Hospital(tmp_path, folder(images), method=METHOD | {"params": params})
+    unused = torch.cat([t.flatten() for u in map(site.train, range(3)) for t in (u[OFFSETS][1:], u[GRADIENT])])  # zeros
+    assert float(unused.std()) == pytest.approx(site.noise, rel=0.2)  # six standard errors of about 500 numbers
+    assert len(unused.unique()) > len(unused) - 10 > 450
 
 
 @pytest.mark.parametrize("masked", [False, True])
@@ -75,7 +77,9 @@ def test_a_site_refuses_less_noise_than_the_budget_allows(tmp_path: Path, images
 
 @pytest.mark.parametrize("changes", [{"method": {"name": "logistic"}}, {"transforms": [{"name": "momentum"}]}])
 def test_a_site_refuses_updates_that_are_not_clipped(tmp_path: Path, images: Path, changes) -> None:
-    site = Hospital(tmp_path, folder(images), **changes)
+    site = Hospital(tmp_path, folder(images))
+    site.office.asked = written(**{"method": METHOD, "privacy": PRIVACY, "rounds": ROUNDS} | changes)
+    site.office.agree(CLASSES, TOY.fingerprint)
     assert "needs a method that clips each" in site.bench.fail(site.task()).message
 
 

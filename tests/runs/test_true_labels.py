@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from itertools import dropwhile
 from pathlib import Path
 
 import numpy as np
@@ -47,6 +48,11 @@ def images(models, tmp_path, monkeypatch):
     return {path: path.parent.name for path in sorted(Path("new").rglob("*.png"))}
 
 
+def about_the_labels(found):
+    """The notes after those on the model."""
+    return tuple(dropwhile(lambda note: not note.startswith("classes from"), found.notes))
+
+
 def refusal(*words):
     error = command(*map(str, words)).exception
     assert isinstance(error, DataError) and error.exit_code == 2, error
@@ -85,7 +91,7 @@ def test_the_table_of_predict_does_not_replace_class_folders(models, images):
     said = refusals(models[0], "new")
     assert "seems to hold the answers of a model" in said and "--exclude answers.csv" in said
     found = quorate.evaluate(models[0], "new", exclude="answers.csv")
-    assert found.notes[1:5] == (
+    assert about_the_labels(found)[:4] == (
         "classes from the paths: amber (10), blue (10), green (10)",
         "no owners are named",
         "no groups: each image counts as independent",
@@ -96,8 +102,8 @@ def test_the_table_of_predict_does_not_replace_class_folders(models, images):
 def test_a_table_that_contradicts_the_folders_is_used_with_a_warning(models, images):
     rows = [(path.relative_to("new"), OTHER[name] if i < 3 else name) for i, (path, name) in enumerate(images.items())]
     write("new/labels.csv", "path,label", rows)
-    notes = quorate.evaluate(models[0], "new").notes
-    assert notes[1].startswith("classes from the column 'label' of new/labels.csv")
+    notes = about_the_labels(quorate.evaluate(models[0], "new"))
+    assert notes[0].startswith("classes from the column 'label' of new/labels.csv")
     assert any(re.match("warning: .* the folders differs for 3 images; .*add layout=", note) for note in notes)
     write("new/old.csv", "path,label", [(path, OTHER[name]) for path, name in rows])
     said = " ".join(quorate.evaluate(models[0], "new").notes)
