@@ -126,11 +126,13 @@ def test_an_error_rate_is_certified_on_images_outside_the_folds():
         {"privacy": {"epsilon": 3, "unit": "image"}, "evaluate": {"error_rate": 0.1}},
     ],
 )
-def test_the_key_has_no_effect_where_a_run_needs_its_split(changes):
-    asked = {"name": "x", "sites": ["a"]} | ALL_LABELS
+def test_the_key_is_off_and_refused_where_a_run_needs_its_split(changes):
+    asked = {"name": "x", "sites": ["a"], "model": {"backbone": TOY}, "method": "logistic"}
     assert parse_experiment(Document(asked, "x"), Path()).use_all_labels
     parsed = parse_experiment(Document(asked | changes, "x"), Path())
-    assert "use_all_labels" not in parsed.model_dump()
+    assert parsed.use_all_labels is False
+    with pytest.raises(ConfigError, match="use_all_labels is true, but"):
+        parse_experiment(Document(asked | changes | {"use_all_labels": True}, "x"), Path())
     with pytest.raises(ConfigError, match="leave out use_all_labels"):
         plan(parsed.with_all_labels(True))
 

@@ -18,6 +18,7 @@ from tests.support.states import set_site
 __all__ = ["images", "sites"]
 
 DEADLINE_S = 60
+IN_TIME_S = RETURN_S - 2
 FIXED = {"rounds": {"versions": 7, "min_updates": 3}}
 RUNS = {
     "fixed versions": FIXED,
@@ -34,19 +35,19 @@ def away(sites, seconds, changes, kind="train", base=1):
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_the_others_deliver_a_model_at_once_and_end_after_a_deadline(name, sites):
+def test_the_others_deliver_a_model_at_once_and_end_when_it_has_not_returned(name, sites):
     outcome, seen = away(sites, inf, RUNS[name])
     delivered, (finished,) = events(seen, "delivered")[0], events(seen, "finished")
     assert delivered.at < 15 and list(delivered.facts["left_out"]) == ["south"]
-    assert finished.at == pytest.approx(DEADLINE_S, abs=5)
+    assert finished.at == pytest.approx(RETURN_S, abs=1)
     ending = ("", 7) if name == "fixed versions" else (Stop.SETTLED.words(), delivered.version)
     assert (outcome.report.status, finished.facts["reason"], finished.version) == ("finished", *ending)
     assert [(absent.name, absent.counted) for absent in outcome.report.missing] == [("south", 1)]
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_a_site_that_returns_within_the_deadline_trains_and_is_scored(name, sites):
-    outcome, seen = away(sites, DEADLINE_S - 5, RUNS[name])
+def test_a_site_that_returns_in_time_trains_and_is_scored(name, sites):
+    outcome, seen = away(sites, IN_TIME_S, RUNS[name])
     report, delivered = outcome.report, events(seen, "delivered")[0]
     assert delivered.at < 15 and delivered.version < report.version
     assert report.ledger["south"].accepted + report.ledger["south"].late >= 3
@@ -54,7 +55,7 @@ def test_a_site_that_returns_within_the_deadline_trains_and_is_scored(name, site
     assert None not in report.accuracy.final.values()
 
 
-@pytest.mark.parametrize("seconds", [40, inf])
+@pytest.mark.parametrize("seconds", [IN_TIME_S, inf])
 def test_a_site_that_dies_at_the_scoring_holds_up_only_its_own_score(seconds, sites):
     outcome, seen = away(sites, seconds, {"rounds": {"versions": 2}}, "evaluate", 2)
     assert events(seen, "delivered")[0].at < 15
@@ -73,7 +74,7 @@ def test_the_result_of_a_short_run_waits_only_briefly(task_s, sites):
     assert outcome.report.status == "finished" and outcome.report.accuracy.final["south"] is None
 
 
-@pytest.mark.parametrize("seconds", [RETURN_S - 2, RETURN_S + 2])
+@pytest.mark.parametrize("seconds", [IN_TIME_S, RETURN_S + 2])
 def test_a_site_that_returns_trains_or_finds_the_model_in_its_queue(seconds, sites):
     outcome, _ = away(sites, seconds, FIXED)
     report, is_in_time = outcome.report, seconds < RETURN_S
@@ -100,7 +101,7 @@ def test_finish_ends_the_hold(sites):
 @pytest.mark.slow
 def test_a_run_on_hold_survives_crashes(images, tmp_path, sweep):
     def prepare(root):
-        return four(root, images, troubles=[Trouble("south", "train", 1, 50)])
+        return four(root, images, troubles=[Trouble("south", "train", 1, IN_TIME_S)])
 
     assert_sites_survive_crashes(prepare, joint(**FIXED, secure_aggregation=True), tmp_path, sweep)
 
@@ -122,7 +123,7 @@ def test_a_missed_renewal_or_a_lost_worker_makes_a_site_offline(age_s, is_suspec
 
 
 def test_a_site_that_has_its_updates_still_gets_versions_to_catch_up(sites):
-    _, seen = away(sites, 40, {"rounds": {"versions": 12, "min_updates": 4}}, base=4)
+    _, seen = away(sites, IN_TIME_S, {"rounds": {"versions": 12, "min_updates": 4}}, base=4)
     assert all("south" in closed.facts["weights"] for closed in events(seen, "closed")[-4:])
 
 
@@ -133,7 +134,7 @@ def test_round_1_of_masked_logistic_waits_start_s_for_a_dead_site(sites):
 
 
 def test_beside_a_dead_site_a_slow_one_neither_holds_up_all_rounds_nor_loses_work(sites):
-    sites.seconds = {"west": 8}
+    sites.seconds = {"west": 3}  # its three updates come while the run still expects south
     outcome, seen = away(sites, inf, {"rounds": {"versions": 8, "min_updates": 3}})
     assert 2 in [closed.facts["counted"] for closed in events(seen, "closed")]
     assert outcome.report.ledger["west"].lost == 0 and events(seen, "stopped")
