@@ -48,7 +48,8 @@ def home(tmp_path_factory):
     paint(folder / "later", 1)
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
-        quorate.run(experiment("first", {"params": {"root": paint(folder / "first", 0)}}), verbose=False)
+        first = experiment("first", {"params": {"root": paint(folder / "first", 0)}})
+        quorate.run(first, evaluate={"personal": False}, verbose=False)  # Python spells the note on them differently
     return folder
 
 

@@ -11,6 +11,7 @@ from scipy.optimize import brentq
 
 from quorate.compute.tensors import pack, unpack
 from quorate.schemas.experiment import Data
+from quorate.schemas.messages import OWN
 from quorate.schemas.policy import Policy
 from quorate.workers.governance._announcement import TermsAnnouncer
 from quorate.workers.governance.ledger import Ledger
@@ -59,7 +60,8 @@ def counts(site, base=3):
     site.asked += 1
     task = site.office.task("evaluate", f"e{site.asked}", [site.name], model=site.model, base=base)
     (result,) = site.bench.do(task).results
-    assert result.model_dump(exclude_defaults=True).keys() <= {"client", "noisy_counts"}
+    assert result.model_dump(exclude_defaults=True).keys() <= {"client", "noisy_counts", "private"}
+    assert result.private is None or result.private.key.startswith(OWN), "the personal model stays at the site"
     return result.noisy_counts
 
 

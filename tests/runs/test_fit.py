@@ -50,15 +50,16 @@ def run(model, **changes):
 
 
 def backbone(**model):
-    return load("quorate.models", Model.model_validate(model).backbone)
+    return load("quorate.models", Model.model_validate({"backbone": "tiny"} | model).backbone)
 
 
 def test_without_a_fit_nothing_changes_and_the_backbones_own_shares_its_cache():
-    assert "fit" not in Model().model_dump_json() and "backbone" not in Model(fit="pad").model_fields_set
+    assert not Model().backbone.params and "backbone" not in Model(fit="pad").model_fields_set
     own, crop, pad, squash = (backbone(fit=fit).fingerprint for fit in (None, "crop", "pad", "squash"))
     assert own == crop and len({crop, pad, squash}) == 3
-    stored = Model(fit="pad").model_dump(mode="json")
-    assert Model.model_validate(stored) == Model(fit="pad") and backbone(**stored | {"fit": "crop"}).fingerprint == own
+    padded = Model(backbone="tiny", fit="pad")
+    stored = padded.model_dump(mode="json")
+    assert Model.model_validate(stored) == padded and backbone(**stored | {"fit": "crop"}).fingerprint == own
 
 
 @pytest.mark.parametrize("fit", ["crop", "pad", "squash"])

@@ -35,15 +35,18 @@ from tests.support.stripes import files, folder, model, run, share_right
 
 __all__ = ["folder"]
 
+EQUAL_STEPS = {"tolerance": None, "versions": 6, "in_flight": 2, "quorum": 2, "floor": 2}
+"""With a tolerance, a run with inner blocks takes longer steps than one without, and ends at another version."""
+
 
 @pytest.fixture(scope="module")
 def wide():
-    return run()
+    return run(rounds=EQUAL_STEPS)
 
 
 @pytest.fixture(scope="module")
 def narrow():
-    return run(model=model(inner_blocks=False))
+    return run(model=model(inner_blocks=False), rounds=EQUAL_STEPS)
 
 
 def test_the_statistics_are_those_of_the_patches_after_three_blocks_and_do_not_depend_on_the_batch():
@@ -85,7 +88,7 @@ def test_the_run_names_the_textures_that_visitors_cannot_tell_apart(wide):
 
 @pytest.mark.slow
 def test_with_folds_the_model_for_visitors_is_checked_on_images_that_it_has_not_learned():
-    brief = {"use_all_labels": True, "evaluate": {"alone": False}}
+    brief = {"use_all_labels": True, "rounds": EQUAL_STEPS, "evaluate": {"alone": False}}
     wide, narrow = (run(model=model(inner_blocks), **brief).details for inner_blocks in (True, False))
     found = {name: own.visitors / own.images for name, own in wide.visitors.classes.items()}
     assert found == {c.name: c.recall for c in narrow.classes}

@@ -13,9 +13,8 @@ from quorate.learning.readout import Cosine
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
-from quorate.schemas.base import Choice, Frozen, canonical
+from quorate.schemas.base import Choice, Frozen
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Setting
 from tests.support import hospitals
 from tests.support.hospitals import BACKBONE, SITES, Federation, Trouble, assert_sites_survive_crashes, painted
 from tests.support.small_runs import events
@@ -142,11 +141,6 @@ def test_no_crash_loses_a_slow_sites_model(images, tmp_path, sweep):
     assert_sites_survive_crashes(lambda root: Federation(root, images, seconds=dict(SLOW)), joint(), tmp_path, sweep)
 
 
-def test_older_sites_do_not_get_the_key():
-    old = joint({"versions": 8, "min_updates": 1, "max_staleness": 3, "staleness": "constant"})
-    assert canonical(Setting(experiment=joint(ROUNDS | {"grace_factor": 1}))) == canonical(Setting(experiment=old))
-
-
 def said(experiment):
     made = plan(experiment)
     return about_slow_sites(experiment, made.method, made.aggregator, made.transforms)
@@ -155,27 +149,29 @@ def said(experiment):
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
-        ({"secure_aggregation": True, "sites": [*SITES, "west"]}, "masks hide each owner's model"),
+        ({"secure_aggregation": {"running_sum": False}, "sites": [*SITES, "west"]}, "masks hide each owner's model"),
         ({"privacy": {"epsilon": 8}}, "with privacy, each update may count only once"),
         ({"method": "licfl"}, "method licfl does not simply average the owners' models"),
         ({"aggregator": "ca2fl"}, "aggregator ca2fl uses earlier updates in its own way"),
         ({"transforms": ["momentum"]}, "a transform mixes each update with earlier ones"),
     ],
 )
-def test_a_run_that_cannot_keep_models_waits_as_without_the_key_and_says_why(changes, reason):
-    experiment = joint(**changes)
-    assert canonical(experiment) == canonical(joint({"versions": 8, "min_updates": 1}, **changes))
-    assert said(experiment).startswith(f"Each round waits for the slowest site, because {reason}.")
+def test_a_run_that_cannot_keep_models_refuses_the_key_or_waits_and_says_why(changes, reason):
+    with pytest.raises(ConfigError, match=f"rounds.keep_latest is true, but {reason}"):
+        joint(**changes)
+    experiment = joint({"versions": 8, "min_updates": 1}, **changes)
+    assert not experiment.rounds.keep_latest
+    assert f"Each round waits for the slowest site, because {reason}." in said(experiment)
     forced = experiment.model_copy(update={"rounds": experiment.rounds.model_copy(update={"keep_latest": True})})
     with pytest.raises(ConfigError, match=reason):
         plan(forced)
 
 
 def test_check_says_what_a_slow_site_does():
-    assert "once in 4 versions" in said(joint())
-    assert "with rounds.keep_latest: true" in said(joint({"min_updates": 1}))
-    assert said(joint({"min_updates": 3}, method="logistic")) == said(joint({})) == ""
-    assert said(joint({"keep_latest": True, "max_staleness": 0, "in_flight": 3, "quorum": 2, "floor": 2})) == ""
+    assert "once in 4 versions" in said(joint({}))
+    assert "with rounds.keep_latest: true" in said(joint({"min_updates": 1, "keep_latest": False}))
+    assert "slow" not in said(joint({"min_updates": 3}, method="logistic"))
+    assert said(joint({"min_updates": 0, "max_staleness": 0, "in_flight": 3, "quorum": 2, "floor": 2})) == ""
 
 
 def test_the_methods_that_average_can_keep_models():
@@ -187,4 +183,6 @@ def test_the_methods_that_average_can_keep_models():
 
 @pytest.mark.parametrize("mode", [{"refill": "at_arrival"}, {"apply": "mix"}])
 def test_fedbuff_and_fedasync_stay_what_they_are(mode):
-    assert canonical(joint(ROUNDS | mode)) == canonical(joint({"versions": 8, "min_updates": 1} | mode))
+    assert not joint({"versions": 8, "min_updates": 1} | mode).rounds.keep_latest
+    with pytest.raises(ConfigError, match="FedBuff and FedAsync"):
+        joint(ROUNDS | mode)
