@@ -11,6 +11,7 @@ import pytest
 from sklearn import metrics
 
 import quorate
+from quorate.api.functions import read
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator import run as runs
@@ -18,7 +19,6 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
 from quorate.use.client_model import adapter_for
 from quorate.workers.execution import private_state
 from quorate.workers.scoring import evaluator
@@ -107,7 +107,7 @@ def test_the_personal_model_of_a_site_stays_there(rows, tmp_path, monkeypatch):
     asked["rounds"]["versions"] = 2
     bus = RecordedSite(tmp_path, asked.pop("data"))
     runtime = Runtime(blobs=FileBlobs(tmp_path / "blobs"), state=bus.state, stream=bus.stream, bus=bus)
-    made = Experiment.model_validate(asked)
+    made = read(asked, None, {})
     folder = run_folder.save(runs.execute(plan(made), runtime, "r", ignore), made, tmp_path)
     assert not list(tmp_path.rglob("personal"))
     assert len(list(bus.worker.site.data.private.glob("r/personal-*/*"))) == 2 * 2  # either version may be the best

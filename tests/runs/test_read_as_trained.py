@@ -29,11 +29,12 @@ CODES = {"amber": 0, "blue": 1, "green": 2}
 NAMES = {str(code): name for name, code in CODES.items()}
 
 
-def listed(folder, domain):
+def listed(folder, domain, first_unit=0):
     """`final` has the colour's number, and `label` is right for every second image."""
     paths = sorted((paint(Path(folder), domains=(domain,), per_class=14) / domain).rglob("*.png"))
     codes = [CODES[path.parent.name] for path in paths]
-    table(f"{folder}.csv", HEADER, *(f"{p},{(codes[i] + i % 2) % 3},{codes[i]},{i % 14}" for i, p in enumerate(paths)))
+    rows = (f"{p},{(codes[i] + i % 2) % 3},{codes[i]},{first_unit + i % 14}" for i, p in enumerate(paths))
+    table(f"{folder}.csv", HEADER, *rows)
     return Path(f"{folder}.csv").absolute()
 
 
@@ -78,7 +79,7 @@ def test_the_column_and_the_names_of_the_run_are_scored(model):
 
 
 def test_the_users_column_wins_and_the_next_step_reads_the_same(model):
-    found = quorate.evaluate(model, listed("new", "noisy"), columns={"label": "label"}, rename=NAMES)
+    found = quorate.evaluate(model, listed("new", "noisy", first_unit=14), columns={"label": "label"}, rename=NAMES)
     assert found.accuracy == 0.5
     assert next_step(found)[1] == "quorate review IMAGES --role group=unit"
 

@@ -11,6 +11,7 @@ from PIL import Image
 from torch.nn.functional import normalize
 
 import quorate
+from quorate.api.functions import read
 from quorate.data.encoding.features import Features
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.plugins import load
@@ -24,7 +25,6 @@ from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports import short_report, site_results
 from quorate.schemas import disclosure
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
 from quorate.schemas.scores.untested import Untested
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.scoring import recalls as scoring
@@ -57,7 +57,7 @@ def result(experiment):
 def test_a_simulation_searches_the_test_images_of_all_owners(result, experiment):
     rows = csv.DictReader(Path("images.csv").read_text(encoding="utf-8").splitlines())
     paths, texts = zip(*((Path(row["path"]), row["caption"]) for row in rows if row["split"] == "test"), strict=True)
-    backbone, files = load("quorate.models", Experiment.model_validate(experiment).model.backbone), sorted(set(paths))
+    backbone, files = load("quorate.models", read(experiment, None, {}).model.backbone), sorted(set(paths))
     images, of = Features(backbone, Path("cache")).images(files).features, torch.tensor([*map(files.index, paths)])
     rates = recalls(normalize(images), normalize(backbone.encode_texts(texts)), of)
     expected, found = torch.cat([rates[:, :3].mean(dim=0), rates[of, 3:].mean(dim=0)]), result.details.retrieval
@@ -120,7 +120,7 @@ def test_refusals_advise_only_what_takes_captions(result, experiment):
     with pytest.raises(ConfigError, match="new run"):
         quorate.adapt(result.name, "images.csv", to="adapted")
     with pytest.raises(ConfigError, match="unit: client") as refused:
-        plan(Experiment.model_validate(experiment | {"privacy": {"epsilon": 3, "unit": "image"}}))
+        plan(read(experiment, None, {"privacy": {"epsilon": 3, "unit": "image"}}))
     assert "logistic" not in str(refused.value)
 
 
@@ -164,7 +164,7 @@ def test_a_site_sends_and_sees_the_recalls_of_its_owners(result, experiment, tmp
     at_site = experiment | {"sites": ["clinic"]}
     bus = RecordedSite(tmp_path, at_site.pop("data"), private=tmp_path / "private")
     runtime = Runtime(blobs=FileBlobs(tmp_path / "blobs"), state=bus.state, stream=bus.stream, bus=bus)
-    report = runs.execute(plan(Experiment.model_validate(at_site)), runtime, "r", ignore).report
+    report = runs.execute(plan(read(at_site, None, {})), runtime, "r", ignore).report
     assert report.retrieval.pooled is None and report.long_captions == LONG
     assert report.retrieval.within_owners.alone == pytest.approx(result.details.retrieval.within_owners.alone)
     unsaid = disclosure.listed(row.fields for row in disclosure.DISCLOSURES if row.with_captions == "")

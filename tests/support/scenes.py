@@ -36,6 +36,7 @@ def scenes_experiment(table, objective, method="fedavg", versions=20, **params):
         "name": objective,
         "objective": objective,
         "data": {"name": "csv", "params": {"file": str(table), "columns": {column: column}}},
+        "model": {"backbone": {"name": "tiny"}},
         "method": {"name": method, "params": params},
         "rounds": {"versions": versions, "in_flight": 3, "quorum": 3, "floor": 3},
         "evaluate": {"every": 0},
