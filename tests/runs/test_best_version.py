@@ -112,7 +112,7 @@ def test_the_best_version_is_exported(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
     data = {"name": "shapes", "params": {"per_class": 5}, "partition": {"name": "by_domain"}}
-    asked = {"data": data, "method": PEAK, "rounds": SYNC, "evaluate": {"every": 1}}
+    asked = {"data": data, "model": "tiny", "method": PEAK, "rounds": SYNC, "evaluate": {"every": 1}}
     folder = quorate.run(asked, verbose=False).best.export("best")
     assert run_folder.read_run_adapter(folder).tensors["count"] == 2
     assert "Version 2 on the owners' test images" in (folder / "README.md").read_text()

@@ -69,7 +69,7 @@ def test_each_client_has_the_model_that_it_was_evaluated_with(name: str, capsys:
 
 
 @pytest.mark.parametrize(("new", "old"), [("owner", "client"), ("variant", "group")])
-def test_an_option_and_its_older_name_choose_the_same_model(
+def test_an_option_chooses_the_model_and_python_has_two_names_for_it(
     new: str, old: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def printed(*words: str) -> Any:
@@ -77,12 +77,12 @@ def test_an_option_and_its_older_name_choose_the_same_model(
         return json.loads(capsys.readouterr().out)
 
     one, other = EACH if new == "owner" else EACH.values()
-    choices = [(new, one), (old, one), (new, other)]
-    answers = [printed("predict", "feddf", IMAGE, f"--{word}", name) for word, name in choices]
-    assert answers[0] == answers[1] != answers[2]
+    answers = [printed("predict", "feddf", IMAGE, f"--{new}", name) for name in (one, other)]
+    assert answers[0] != answers[1]
     compare = ("evaluate", "feddf", "images", f"--{new}", one, "--against", "feddf")
-    scores = [printed(*compare, f"--against-{word}", name) for word, name in choices]
-    assert scores[0] == scores[1] != scores[2]
+    scores = [printed(*compare, f"--against-{new}", name) for name in (one, other)]
+    assert scores[0] != scores[1]
+    choices = [(new, one), (old, one), (new, other)]
     models = [quorate.load("feddf", plugins=[TOY], **{word: name}) for word, name in choices]
     rows = [model.predict_proba(IMAGE).tolist() for model in models]
     assert rows[0] == rows[1] != rows[2]

@@ -114,7 +114,7 @@ def test_a_run_takes_the_fit_of_the_model_that_it_starts_from():
 
 
 def test_a_site_and_an_adapters_own_backbone_take_the_fit_from_the_setting(tmp_path):
-    asked = Experiment(name="e", sites=("a",), method=Choice(name="fedavg"), model=Model(fit="pad"))
+    asked = Experiment(name="e", sites=("a",), method=Choice(name="fedavg"), model=Model(backbone="tiny", fit="pad"))
     sent = Setting(experiment=asked, classes=("house", "tree"), fingerprint=backbone(fit="pad").fingerprint)
     arrived, resources = Setting.model_validate_json(sent.model_dump_json()), Resources(tmp_path / "cache")
     setting = agree(arrived, resources.features(arrived.experiment.model.backbone), resources.features)

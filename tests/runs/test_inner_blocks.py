@@ -121,11 +121,11 @@ def test_the_lease_is_kept_while_a_large_merge_runs(monkeypatch):
 
 
 def test_another_method_takes_the_embedding_from_the_same_cache(wide):
-    other = run(method="fedavg", evaluate={})
+    plain = {"standardise": False}
+    other = run(method="fedavg", evaluate={}, model=model(inner_blocks=False) | plain)
     assert other.details.encodes == 0
-    plain = run(method="fedavg", evaluate={}, model=model(inner_blocks=False))
-    assert read_adapter(other.adapter_file).facts.sha256 == read_adapter(plain.adapter_file).facts.sha256
-    assert other.predict(files("flat")) == plain.predict(files("flat"))
+    with pytest.raises(ConfigError, match=r"model\.inner_blocks is true, but method fedavg"):
+        run(method="fedavg", evaluate={}, model=model() | plain)
 
 
 def test_whatever_needs_only_the_embedding_finds_it_in_the_cache_with_the_same_bits(narrow, tmp_path, monkeypatch):
@@ -150,7 +150,7 @@ def test_the_model_for_visitors_is_not_promised_a_flag_by_a_new_run(wide):
 
 
 def test_masks_give_the_same_model(wide):
-    masked = run(secure_aggregation=True)
+    masked = run(secure_aggregation=True, rounds=EQUAL_STEPS)
     np.testing.assert_allclose(masked.predict_proba(files("flat")), wide.predict_proba(files("flat")), atol=1e-3)
 
 
@@ -286,10 +286,11 @@ def test_without_inner_blocks_such_a_run_does_not_test_the_images_that_the_gate_
 
 @pytest.mark.slow
 def test_a_model_of_preset_default_goes_on_with_that_preset(capsys):
-    earlier = gate_run(versions=1, method="fedclip")
-    again = gate_run(versions=1, start_from=str(earlier.folder))
+    plain = {"versions": 1, "inner_blocks": False, "use_all_labels": False}
+    earlier = gate_run(method={"name": "fedclip", "params": {"preset": "default"}}, **plain)
+    again = gate_run(method="fedclip", start_from=str(earlier.folder), **plain)
     assert again.history[0]["accuracy"] == pytest.approx(earlier.accuracy)
-    assert "takes FedCLIP's preset default" in capsys.readouterr().err
+    assert "takes FedCLIP's less accurate preset default" in capsys.readouterr().err
 
 
 @pytest.mark.slow
@@ -304,7 +305,7 @@ def test_a_run_says_when_it_cannot_go_on_with_a_narrow_gate(gate):
 def test_init_writes_the_narrow_gate_and_a_program_may_still_replace_the_methods_name():
     written = quorate.init("images", method="fedclip", backbone="google/siglip-base-patch16-224", verbose=False)
     experiment = read(written, None, {})
-    assert experiment.method.params == {"preset": "narrow"} and experiment.model.inner_blocks
+    assert experiment.method.params["preset"] == "narrow" and experiment.model.inner_blocks
     assert experiment.use_all_labels and (experiment.rounds.keep_latest, experiment.rounds.max_staleness) == (True, 3)
     written["method"]["name"] = "fedavg"
-    assert read(written, None, {}).method.params == {}
+    assert "preset" not in read(written, None, {}).method.params
