@@ -35,6 +35,7 @@ from quorate.infra.queues.celery_shutdown import install_handlers
 from quorate.infra.queues.celery_transport import ConfinedTransport, Transport
 from quorate.infra.queues.celery_watcher import TaskWatcher
 from quorate.infra.settings import read
+from quorate.schemas.causes import Cause
 from quorate.schemas.messages import TaskFailure, overdue, read_message
 
 TASK = "quorate.execute"
@@ -83,8 +84,8 @@ class TaskHandler(Protocol):
     def beat(self, run: str, task_id: str, attempt: int) -> None:
         """Called in the parent, repeatedly, for each task that this worker has taken and no child has begun."""
 
-    def report_lost(self, failure: TaskFailure) -> None:
-        """Called when a task has ended and could not report that itself."""
+    def report_lost(self, failure: TaskFailure, error: str) -> None:
+        """Called when a task has ended and could not report that itself. error: in full, for the log."""
 
     def send_event(self, type: str, **fields: Any) -> None:
         """Called in the parent of a confined worker with each of Celery's events. It must not block."""
@@ -251,20 +252,21 @@ def _connect(handler: TaskHandler) -> None:
     def failed(task_id: str, exception: BaseException, args: Sequence[str] = (), **_: Any) -> None:
         if isinstance(exception, TaskFailed):
             return  # the handler has reported all that the run may know
-        code, message = "infra", f"{type(exception).__name__}: {exception}"
+        error = f"{type(exception).__name__}: {exception}"
+        message = type(exception).__name__ if handler.site else error  # it may name a path
+        code, cause = "infra", Cause.FAILED
         if isinstance(exception, (SoftTimeLimitExceeded, TimeLimitExceeded)):
-            code = "client"
+            code, cause = "client", Cause.OVERDUE
             with contextlib.suppress(ValidationError, IndexError):  # not a valid message
                 task = read_message(args[0])
-                message = overdue(task.deadline_s, task.deadline_key)
+                message = error = overdue(task.deadline_s, task.deadline_key)
         try:
             run, own_id, attempt = split_id(task_id)
-            failure = TaskFailure.model_validate(
-                {"run": run, "task_id": own_id, "attempt": attempt, "code": code, "message": message[:2000]}
-            )
+            address = {"run": run, "task_id": own_id, "attempt": attempt}
+            failure = TaskFailure.model_validate(address | {"code": code, "cause": cause, "message": message[:2000]})
         except ValueError:
             return  # not a task of Quorate, so there is no stream to report it to
-        handler.report_lost(failure)
+        handler.report_lost(failure, error[:2000])
 
     signals.setup_logging.connect(lambda **_: handler.log(), weak=False)
     signals.worker_process_init.connect(lambda **_: handler.start(_child()) or exit_child(BEFORE_TASKS), weak=False)

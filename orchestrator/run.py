@@ -370,7 +370,7 @@ def _with_setting(final: Final, loop: Loop, last: Commit | None) -> Final:
 def _without_key_holder(lease: Lease) -> RunFailed:
     """The error for a run that cannot even end in order, as when a sum was being unmasked."""
     hint = f"its last model is {lease.run}@{lease.version}" if lease.version else "invite a new one"
-    return RunFailed(f"run {lease.run}: {Stop.REMOVED.words(KEY_HOLDER)}", hint=hint)
+    return RunFailed(f"the run has ended, because {Stop.REMOVED.words(KEY_HOLDER)}", hint=hint)
 
 
 def _ending(error: Exception, experiment: Experiment, lease: Lease) -> Ending:

@@ -1,30 +1,14 @@
-"""Why a run stops, and why a task fails, waits or is sent again.
+"""Why a run stops or pauses, why a task fails, waits or is sent again, and why an update does not count.
 
 Code decides on the codes, which are stored and sent, so never change one. Their words are only for people.
 """
 
-import re
 from enum import StrEnum
-from functools import cache
-from typing import Self, TypeVar
+from typing import Literal, Self
 
 from pydantic import Field, model_validator
 
-from quorate.schemas import messages
 from quorate.schemas.base import Frozen
-
-
-class Sentence(StrEnum):
-    """A set of causes. The first one whose sentence fits counts, and the last one fits any text."""
-
-    def words(self, *details: object) -> str:
-        """Return the sentence, with one detail in each gap."""
-        return self.value.format(*details)
-
-    def details(self, words: str) -> tuple[str, ...]:
-        """Return what a sentence of this cause has in its gaps."""
-        match = _pattern(self.value).fullmatch(words)
-        return match.groups() if match else ()
 
 
 class Reason(Frozen):
@@ -59,6 +43,10 @@ class Reason(Frozen):
         """The reason in an event of the journal, which both programs and people read."""
         return {"cause": self.code, "reason": self.words}
 
+    def cut_to(self, length: int) -> Self:
+        """Return the reason with no more than so many characters of each detail."""
+        return self.of(self.code, *(detail[:length] for detail in self.details))
+
 
 class Code(StrEnum):
     """A set of codes."""
@@ -87,6 +75,70 @@ class Stop(Code):
     TOO_FEW_WITH_BUDGET = "too few with budget"
 
 
+class Cause(Code):
+    """Why a task has failed, is sent again, postponed or given up, and why the loop pauses or ignores."""
+
+    # A worker's error. Its message is the detail.
+    FAILED = "failed"  # for any other cause
+    INFRA = "infra"
+    GRANT = "grant"
+    OVERDUE = "deadline"
+    STILL_ENCODING = "still encoding"
+    DISK_FULL = "disk full"
+    KEY_EXPIRED = "key expired"
+    REFUSED = "refused"
+    UNAPPROVED = "unapproved"
+
+    # The loop sends a task again.
+    WORKER_GONE = "worker gone"
+    LOST_ON_THE_WAY = "lost on the way"
+    KEYS_RENEWED = "keys renewed"  # such an attempt is not held against its owner
+    OTHER_PROTOCOL = "other protocol"
+
+    # The loop gives a task up.
+    ALL_ATTEMPTS = "attempts"
+    NEVER_BEGUN = "never begun"
+    NOT_BEGUN = "not begun"
+    OFFLINE = "offline"
+    REMOVED = "removed"
+    RUN_ON_HOLD = "run on hold"
+    GIVEN_UP = "given up"
+    TOO_STALE = "too stale"
+    MOVED = "moved"  # its clients are in another group now
+    NO_RESULT = "no result in the manifest"
+    UNUSABLE_SCORES = "unusable scores"
+
+    # The run warns that its model lacks some owners.
+    UNHEARD = "unheard"
+
+    # The run pauses.
+    ABSENT_SITES = "absent sites"
+    OBJECTION = "objection"
+
+    # The loop ignores an entry of the stream.
+    DUPLICATE = "duplicate"
+    UNKNOWN_TASK = "unknown or too old"
+    UNREADABLE = "unreadable entry"
+    UNSIGNED = "not signed"
+    WRONG_SENDER = "wrong sender"
+    INVALID_DECISION = "invalid decision"
+
+
+WorkerCause = Literal[
+    Cause.FAILED, Cause.OVERDUE, Cause.STILL_ENCODING, Cause.DISK_FULL, Cause.KEY_EXPIRED, Cause.REFUSED,
+    Cause.UNAPPROVED,
+]  # fmt: skip
+"""The causes that a worker may give."""
+
+Rejection = Literal[
+    "absent", "corrupt", "counted", "dtypes", "first update", "implausible", "key holder", "moved", "names",
+    "no update", "norm", "not finite", "other client", "privacy budget", "private state", "run over", "shapes",
+    "started anew", "sum restarted", "too large", "too stale", "unreadable", "weight",
+]  # fmt: skip
+"""The codes of why an update does not count. People read them as they are."""
+
+KEY_EXPIRED = "the S3 key that signed the URL has expired or was revoked"
+
 WORDS: dict[str, str] = {
     Stop.SETTLED: "the model has settled",
     Stop.ON_REQUEST: "it was ended with `quorate finish`",
@@ -98,50 +150,13 @@ WORDS: dict[str, str] = {
     Stop.NO_IMPROVEMENT: "the validation {} has not improved since version {}",
     Stop.BUDGETS_SPENT: "{} of {} owners have spent their privacy budget",
     Stop.TOO_FEW_WITH_BUDGET: "{} owners have spent their privacy budget, and too few of the others answer",
+    Cause.KEYS_RENEWED: f"grant: {KEY_EXPIRED}",
+    Cause.OTHER_PROTOCOL: "it was sent with protocol {}",
+    Cause.ALL_ATTEMPTS: "{} ({} attempts)",
+    Cause.NEVER_BEGUN: "deadline: no worker has begun it within {} s",
+    Cause.NOT_BEGUN: "no worker has begun it in time",
+    Cause.OFFLINE: "the site is offline",
+    Cause.REMOVED: "the site was removed",
+    Cause.RUN_ON_HOLD: "the run is on hold",
 }
 """The sentence of each code, with a gap for each detail."""
-
-
-class Cause(Sentence):
-    """Why a task has failed, is sent again or postponed, or is given up."""
-
-    # What the loop says.
-    ALL_ATTEMPTS = "{} ({} attempts)"
-    WORKER_GONE = "worker gone"
-    LOST_ON_THE_WAY = "lost on the way"
-    KEYS_RENEWED = f"grant: {messages.KEY_EXPIRED}"  # such an attempt is not held against its owner
-    NEVER_BEGUN = "deadline: no worker has begun it within {} s"
-    NOT_BEGUN = "no worker has begun it in time"
-    OFFLINE = "the site is offline"
-    REMOVED = "the site was removed"
-    RUN_ON_HOLD = "the run is on hold"
-    GIVEN_UP = "given up"
-    TOO_STALE = "too stale"
-    MOVED = "moved"  # its clients are in another group now
-
-    # What workers say.
-    STILL_ENCODING = messages.STILL_ENCODING + "{}"
-    OVERDUE = messages.OVERDUE + "{}"
-    OVERDUE_WITH_CODE = "{}" + messages.OVERDUE + "{}"
-    DISK_FULL = "{}" + messages.DISK_FULL
-    QUOTA_USED = "{}" + messages.QUOTA_USED
-    KEY_EXPIRED = "{}" + messages.KEY_EXPIRED
-    WITH_ADVICE = "{})"  # any other error that ends with its cure in brackets
-    OTHER = "{}"
-
-
-S = TypeVar("S", bound=Sentence)
-
-
-def classify(causes: type[S], words: str) -> S:
-    """Return the cause that a sentence gives, as in `classify(Cause, "too stale")`."""
-    return next(cause for cause in causes if _pattern(cause.value).fullmatch(words))
-
-
-@cache
-def _pattern(sentence: str) -> re.Pattern[str]:
-    """A gap ends where the text after it first appears, and is never tried again. So huge texts are read quickly."""
-    first, *rest = map(re.escape, sentence.split("{}"))
-    inner_gaps = [f"(?>(.*?){text})" for text in rest[:-1]]
-    last_gap = [f"(.*){text}" for text in rest[-1:]]
-    return re.compile("".join([first, *inner_gaps, *last_gap]), re.DOTALL)

@@ -56,7 +56,7 @@ class Resent(DecisionHeader):
     kind: Literal["resent"] = "resent"
     task_id: str
     attempt: int
-    reason: str
+    reason: Reason
 
 
 class Postponed(DecisionHeader):
@@ -65,7 +65,7 @@ class Postponed(DecisionHeader):
     kind: Literal["postponed"] = "postponed"
     task_id: str
     attempt: int
-    reason: str
+    reason: Reason
     delay_s: float = Field(ge=0)
 
 
@@ -100,7 +100,7 @@ class Expired(DecisionHeader):
 
     kind: Literal["expired"] = "expired"
     task_id: str
-    reason: str
+    reason: Reason
 
 
 class Retried(DecisionHeader):
@@ -133,7 +133,7 @@ class Refined(DecisionHeader):
     group: str = ALL
     task_id: str
     model: BlobRef | None = None
-    refused: str = ""
+    refused: Reason | None = None
 
 
 class Joined(DecisionHeader):
@@ -171,6 +171,7 @@ Decision = Annotated[
     Field(discriminator="kind"),
 ]
 DECISION: TypeAdapter[Decision] = TypeAdapter(Annotated[Decision, BeforeValidator(stored_causes.decision)])
+_FAILURE: TypeAdapter[TaskFailure] = TypeAdapter(Annotated[TaskFailure, BeforeValidator(stored_causes.failure)])
 
 
 def read_entry(author: str, body: str) -> Manifest | TaskFailure | Decision:
@@ -178,5 +179,5 @@ def read_entry(author: str, body: str) -> Manifest | TaskFailure | Decision:
     if author == "manifest":
         return Manifest.model_validate_json(body)
     if author == "failure":
-        return TaskFailure.model_validate_json(body)
+        return _FAILURE.validate_json(body)
     return DECISION.validate_json(body if author == "decision" else f"unknown author {author!r}")

@@ -466,7 +466,7 @@ DISCLOSURES = (
     Disclosure(
         "why a task failed, without paths or anything about the data",
         {
-            "TaskFailure": "wire run task_id attempt code message unreadable refused pending",
+            "TaskFailure": "wire run task_id attempt code cause message unreadable refused pending",
             "ClientResult": "failed unreadable",
         },
         kind=Kind.STATE,

@@ -135,6 +135,10 @@ class GrantRefused(BlobError):
     """The store refused a grant: expired, another key or another method."""
 
 
+class KeyExpired(GrantRefused):
+    """The key that has signed a grant has expired, or was revoked."""
+
+
 class ListingIncomplete(BlobError):
     """A folder of the store cannot be read, so its keys are unknown."""
 

@@ -33,8 +33,12 @@ COARSE_NUMBERS = "the last bits of its masked sums can show the coordinator each
 
 
 class Problem(Facts):
-    """Something went wrong. task, site: which one, if the event is about one."""
+    """Something went wrong. task, site: which one, if the event is about one.
 
+    cause: a code of `schemas.causes`; empty if the kind of the event is its only code. reason: for people.
+    """
+
+    cause: str = ""
     reason: str = ""
     detail: str = ""
     task: str = ""
@@ -122,6 +126,10 @@ class StartedEvent(Facts):
     @property
     def protection(self) -> str:
         """A sentence on secure aggregation and differential privacy; empty if the run has neither."""
+        return self.protection_in_words(with_budget=True)
+
+    def protection_in_words(self, *, with_budget: bool) -> str:
+        """The same, with or without the epsilon and delta that the run has promised."""
         if self.has_split_numbers:
             return f"updates are masked, but scores are not, and this run {SPLIT_NUMBERS}"
         if self.has_coarse_numbers:
@@ -129,7 +137,7 @@ class StartedEvent(Facts):
         is_masked, privacy = self.experiment.get("secure_aggregation"), self.experiment.get("privacy")
         if not privacy:
             return "updates are masked, but scores are not, and sums can expose owners" if is_masked else ""
-        budget = f"(epsilon {privacy['epsilon']:g}, delta {privacy['delta']:g})"
+        budget = f" (epsilon {privacy['epsilon']:g}, delta {privacy['delta']:g})" if with_budget else ""
         if (unit := privacy.get("unit", "client")) != "client":
             masked = ", and updates are masked" if is_masked else ""
             scores = "sites keep their scores" if self.experiment.get("sites") else "the scores shown are not private"
@@ -138,10 +146,10 @@ class StartedEvent(Facts):
             if self.site:
                 scores = "the scores shown and this site's own models are not private"
             unit = "image file" if unit == "image" else unit  # only its owner knows whether a picture has copies
-            return f"the model is private for each {unit} {budget}{masked}; {scores}"
-        private = f"the model is private {budget}"
+            return f"the model is private for each {unit}{budget}{masked}; {scores}"
+        private = f"the model is private{budget}"
         if self.experiment.get("start_from"):
-            private = f"the noise {budget} covers this run and not the earlier model of start_from"
+            private = f"the noise{budget} covers this run and not the earlier model of start_from"
         return f"updates are masked, and {private}" if is_masked else f"{private}, but updates are not masked"
 
 

@@ -10,6 +10,7 @@ from typing import Annotated, Literal
 from pydantic import Field, SecretStr, StringConstraints, ValidationError, field_serializer, model_validator
 
 from quorate.schemas.base import Frozen, Label, Name, Sha256, Shown, canonical, digest
+from quorate.schemas.causes import Cause, Reason, Rejection, WorkerCause
 from quorate.schemas.exposure import Digests, Notice
 from quorate.schemas.image_changes import ChangesByVersion
 from quorate.schemas.migrations import messages as migrations
@@ -32,14 +33,6 @@ STARTING = ("describe", "init", "encode")
 """The kinds of tasks that precede version 0."""
 ALL = "all"
 """The group of all clients, unless the method forms groups."""
-OVERDUE = "did not finish within the deadline"
-"""The beginning of the message of `overdue`."""
-DISK_FULL, QUOTA_USED = "its disk is full", "its disk quota is used up"
-"""How the failure of a worker without room ends."""
-STILL_ENCODING = "still encoding images"
-"""How the failure of a site begins that asks for more time."""
-KEY_EXPIRED = "the S3 key that signed the URL has expired or was revoked"
-"""How the failure of a task ends whose grants have died with their key."""
 VISITORS = "visitors"
 """The group of held-out owners, if the method has a model for them."""
 
@@ -150,7 +143,7 @@ class Header(Frozen):
 
 def overdue(deadline_s: float, key: str = "rounds.deadline_s") -> str:
     """The message about a task that missed its deadline. key: the experiment's key for the deadline."""
-    return f"{OVERDUE} of {deadline_s:g} s ({key})"
+    return f"did not finish within the deadline of {deadline_s:g} s ({key})"
 
 
 class Task(Header):
@@ -295,6 +288,7 @@ class TaskFailure(Frozen):
 
     wire: the protocol of the task, so that its sender can read this.
     code: `client` is final; after `infra` (a store, a lost process) and `grant` (expired) the task is sent again.
+    cause: what has happened, as a code. It is left out by default, so that a party with another protocol can read this.
     unreadable: the data caused the failure, so no other worker can execute the task either.
     refused: the site does not agree to this run, so sending the task again is of no use.
     pending: the refusal only lasts until the site's owner has approved the experiment, so ask again.
@@ -305,12 +299,18 @@ class TaskFailure(Frozen):
     task_id: TaskId
     attempt: Attempt
     code: Literal["client", "infra", "grant"]
+    cause: WorkerCause = Field(default=Cause.FAILED, exclude_if=lambda cause: cause == Cause.FAILED)
     message: str = Field(max_length=2000)
     unreadable: bool = Field(default=False, exclude_if=operator.not_)
     refused: bool = Field(default=False, exclude_if=operator.not_)
     pending: bool = Field(default=False, exclude_if=operator.not_)
 
     _migrate = model_validator(mode="before")(migrations.failure)
+
+    @property
+    def reason(self) -> Reason:
+        """The cause with the message."""
+        return self.cause.reason(self.message)
 
 
 def to_loop(message: Manifest | TaskFailure) -> str:
@@ -386,8 +386,13 @@ class Description(Frozen):
 class Rejected(Frozen):
     """Why an update is not counted. It is recorded in the journal, never raised."""
 
-    reason: str
+    reason: Rejection
     detail: str = ""
+
+    @property
+    def facts(self) -> dict[str, str]:
+        """The rejection in an event of the journal."""
+        return {"cause": self.reason, "reason": self.reason, "detail": self.detail}
 
 
 OWN = "private:"

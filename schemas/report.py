@@ -119,6 +119,7 @@ class Absence(Frozen):
     refused: bool = Field(description="its site has refused, or was refused; `warnings` has the reason")
     left: Departure | None = Field(default=None, exclude_if=operator.not_, description="if it did not come back")
     unready: bool = Field(default=False, exclude_if=operator.not_, description="its site was not ready in time")
+    warned: bool = Field(default=False, exclude_if=operator.not_, description="`warnings` says that it never counted")
 
     @property
     def never_counted(self) -> bool:

@@ -205,16 +205,13 @@ class Process:
         with contextlib.suppress(StoreError):
             self._connect()[1].beat(run, attempt_id(task_id, attempt), HEARTBEAT_S)
 
-    def report_lost(self, failure: TaskFailure) -> None:
+    def report_lost(self, failure: TaskFailure, error: str) -> None:
         """Report a task that ended without a report. One attempt is enough, because missing heartbeats show it too."""
-        sent = failure
-        if self.site and failure.code == "infra":  # after its kind, an error may name a path
-            sent = failure.model_copy(update={"message": failure.message.partition(":")[0]})
         try:
             stream = self._connect()[0]
             writer = Gate(read_site_file(self.data), stream) if self.data else stream
-            writer.append(failure.run, "failure", to_loop(sent))
-            log.warning("task lost", run=failure.run, task_id=failure.task_id, error=failure.message)
+            writer.append(failure.run, "failure", to_loop(failure))
+            log.warning("task lost", run=failure.run, task_id=failure.task_id, error=error)
         except (StoreError, ConfigError) as e:
             log.error("task lost, and not reported", run=failure.run, task_id=failure.task_id, error=str(e))
 

@@ -18,8 +18,17 @@ from urllib3.connection import HTTPConnection, HTTPSConnection
 
 from quorate.infra.network.proxy import proxy_error, tunnel
 from quorate.infra.network.tls import certificate_error, trusted
-from quorate.schemas.errors import BlobCorrupt, BlobError, BlobExists, BlobMissing, BlobUnavailable, GrantRefused
-from quorate.schemas.messages import KEY_EXPIRED, Grant
+from quorate.schemas.causes import KEY_EXPIRED
+from quorate.schemas.errors import (
+    BlobCorrupt,
+    BlobError,
+    BlobExists,
+    BlobMissing,
+    BlobUnavailable,
+    GrantRefused,
+    KeyExpired,
+)
+from quorate.schemas.messages import Grant
 
 CONNECT_S = 3.0
 STILL_S = 30.0
@@ -155,7 +164,7 @@ def _check(answer: urllib3.BaseHTTPResponse, method: str, code: str) -> None:
     if answer.status >= 300:
         said = f"{method} answered {answer.status}"
         if code in DEAD_KEY:
-            raise GrantRefused(f"{said}: {KEY_EXPIRED}")
+            raise KeyExpired(f"{said}: {KEY_EXPIRED}")
         default = BlobUnavailable if answer.status in RETRYABLE else BlobError
         is_unwritable = method == "PUT" and answer.status in (500, 507)
         hint = "is the disk of the store full?" if is_unwritable else _HINTS.get(answer.status, "")

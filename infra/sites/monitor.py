@@ -25,8 +25,6 @@ SILENT_S = 15.0
 FORGET_S = 600.0
 MAX_WORKERS = 64
 """Workers of one site within FORGET_S. Monitors keep a limited number, so one site must not crowd out the others."""
-UNAPPROVED = "refused: the owner has not approved experiment "
-"""How a site before 0.20 begins the cause of a task that waits for an approval. It does not set `is_late` for that."""
 
 
 @dataclass
@@ -64,8 +62,7 @@ class Monitor:
             worker.task = event if event.type == "task-received" else worker.task
             worker.is_busy = event.type == "task-started"
         self._dispatcher.hostname = name
-        is_late = event.is_late or event.cause.startswith(UNAPPROVED)
-        type = "task-retried" if event.type == "task-failed" and is_late else event.type
+        type = "task-retried" if event.type == "task-failed" and event.is_late else event.type
         self._dispatcher.send(type, **_celery_fields(site, event))
 
     def serve(self) -> None:

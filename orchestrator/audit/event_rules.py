@@ -227,7 +227,7 @@ class History:
 
     def _rejected(self, event: Event) -> None:
         key = _key(event)
-        may_be_void = event.facts["reason"] in ("moved", "first update", "sum restarted", "started anew")
+        may_be_void = event.facts["cause"] in ("moved", "first update", "sum restarted", "started anew")
         if may_be_void and (update := self.pending.pop(key, None)):
             self._set_fate(key, "rejected")  # accepted, but its group, the joint start or the running sum has ended
             self.voided |= {key[1]} if update.at == self.version - 1 else set()

@@ -3,6 +3,7 @@
 import os
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from difflib import get_close_matches
 from pathlib import Path
 from typing import Any
 
@@ -130,6 +131,7 @@ def _class(package: str, choice: Choice) -> type[Any]:
     try:
         return plugins.plugin_class(package, choice.name)
     except PluginError as e:
-        if package != FAMILIES["backbone"] or not e.hint.startswith("there are"):
+        is_like_a_plugin = ":" in choice.name or get_close_matches(choice.name, plugins.names(package))
+        if package != FAMILIES["backbone"] or is_like_a_plugin:
             raise
         raise PluginError(e.message, hint=f"{e.hint}; a published CLIP is {REAL_CLIP}") from None

@@ -58,7 +58,7 @@ def next_attempt(runtime: Runtime, experiment: Experiment, name: str) -> tuple[s
             return candidate, ""
         if status in ("failed", "cancelled"):
             outcome = "failed" if status == "failed" else "was cancelled"
-            failure = f"run {candidate} {outcome} before: {reason.removeprefix(f'run {candidate}: ')}"
+            failure = f"run {candidate} {outcome} before: {reason}"
         elif candidate == name or _is_free(runtime, candidate) or holds(runtime, candidate, experiment):
             return candidate, f"{failure}; trying again as {candidate}" if failure else ""
     raise AssertionError  # `numbered` has raised

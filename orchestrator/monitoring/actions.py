@@ -47,7 +47,7 @@ def actions(
 
 def after_failure(run: str, reason: str) -> Action:
     """What a failed run asks of the coordinator. Its reason names the cure."""
-    cause = one_line(reason.removeprefix(f"run {run}: "), 400)
+    cause = one_line(reason, 400)
     return Action("failure", COORDINATOR, f"repeat or delete run {run}, which has failed: {cause}", run)
 
 

@@ -23,7 +23,7 @@ from quorate.schemas import events, exposure
 from quorate.schemas._site_classes import overview
 from quorate.schemas.advice import Command
 from quorate.schemas.base import Facts, set_to
-from quorate.schemas.causes import Cause, Stop, classify
+from quorate.schemas.causes import Cause, Stop
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import DeliveredEvent, DescribedEvent
 from quorate.schemas.experiment import Experiment
@@ -39,8 +39,8 @@ from quorate.schemas.waiting import KEY_HOLDER, WaitingEvent, held_model, way_ou
 
 SHOWN_REPEATS = 3
 """How many different reasons for rejected or lost updates get a line each. The others are only counted."""
-ROUTINE = ("deadline", "too stale", "moved", "counted", "run over", "the run is on hold", "started anew")
-"""Reasons that are part of asynchronous training. Such updates are only counted."""
+ROUTINE = (Cause.OVERDUE, Cause.TOO_STALE, Cause.MOVED, Cause.RUN_ON_HOLD, "counted", "run over", "started anew")
+"""Causes that are part of asynchronous training. Such updates are only counted."""
 
 CURRENT_S = 3.0
 """How long a `waiting` event stays true. The loop repeats it about once a second."""
@@ -168,7 +168,7 @@ class ProgressDisplay(LiveDisplay):
     ) -> None:
         self.experiment, self.run, self.versions, self.verbose = experiment, run, versions, verbose
         self.totals, self.arrived, self.spent = Totals(), 0, ""
-        self.scores, self.routine = ScoreLines(self.totals.evaluations), set(ROUTINE)
+        self.scores, self.explained = ScoreLines(self.totals.evaluations), set[str]()
         self.shown_reasons: dict[str, set[str]] = defaultdict(set)
         self.excuses: dict[str, str] = {}  # what sites last gave as their reason not to work
         self.at, self.away = 0.0, ""
@@ -306,7 +306,7 @@ class ProgressDisplay(LiveDisplay):
                 line = f"{site} {'does not take part' if event.event == 'refused' else 'is not ready'}: {reason}"
                 self._print_once("site", line, f"{version} {line}")
                 self.excuses[site] = reason
-                self.routine.add(reason)  # the updates that are lost with it need no line
+                self.explained.add(reason)  # the updates that are lost with it need no line
             case events.PausedEvent():
                 self._paused(event, facts)
             case events.OfflineEvent() | events.OnlineEvent():
@@ -450,8 +450,7 @@ class ProgressDisplay(LiveDisplay):
 
     def _problem(self, event: Event, facts: events.Problem) -> None:
         """Print what went wrong, if it is no routine and one of the first few reasons of its kind."""
-        reason = "deadline" if classify(Cause, facts.reason) is Cause.OVERDUE else facts.reason
-        is_routine = reason in self.routine or isinstance(facts, events.ResentEvent)
+        is_routine = facts.cause in ROUTINE or facts.reason in self.explained or isinstance(facts, events.ResentEvent)
         if self.verbose or (not is_routine and len(self.shown_reasons[event.event]) < SHOWN_REPEATS):
             is_old = isinstance(facts, events.LostEvent) and event.facts.get("base", event.version) < event.version
             may_be_last = is_old or self.is_on_hold or isinstance(facts, events.UnevaluatedEvent)

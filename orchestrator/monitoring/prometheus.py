@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from statistics import fmean
+from typing import get_args
 
 from prometheus_client import CollectorRegistry, Histogram, ProcessCollector, disable_created_metrics, start_http_server
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
@@ -16,7 +17,7 @@ from quorate.infra.disk.files import os_errors
 from quorate.orchestrator.monitoring.actions import Action, actions
 from quorate.orchestrator.monitoring.time_left import versions_after
 from quorate.schemas import events
-from quorate.schemas.causes import Cause, classify
+from quorate.schemas.causes import Cause, Rejection
 from quorate.schemas.errors import SettingsError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.evaluations import Evaluation
@@ -34,8 +35,9 @@ CELLS = 400
 """The most cells of the confusion matrix that are given: those with the most images."""
 VALUES = 40
 """The most values that a label for reasons or domains takes. Further ones become `other`."""
-LOST = ("deadline", "too stale", "moved", "no result in the manifest")
-"""Reasons for which the loop gives an update up. Any other reason comes from a worker and becomes `failed`."""
+LOST = (Cause.OVERDUE.value, Cause.TOO_STALE.value, Cause.MOVED.value, Cause.NO_RESULT.value, Cause.ALL_ATTEMPTS.value)
+"""The causes of a lost update that have their own label. Any other one becomes `failed`."""
+_COUNTED_AS: dict[str, str] = {Cause.NEVER_BEGUN: Cause.OVERDUE.value, Cause.KEYS_RENEWED: Cause.GRANT.value}
 
 WAITS_S = (0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 120, 300, 600, 1800, 3600)
 WORK_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300)
@@ -60,15 +62,11 @@ COUNTERS = {
     "loads": "Times a loop loaded the run from a commit.",
 }
 WITH_REASON = {
-    "updates_rejected": (
-        "absent", "corrupt", "counted", "dtypes", "implausible", "moved", "names", "no update", "norm", "not finite",
-        "other client", "private state", "run over", "shapes", "too large", "too stale", "unreadable", "weight",
-        "key holder", "privacy budget", "first update",
-    ),
-    "updates_lost": ("deadline", "too stale", "moved", "no result in the manifest", "attempts", "failed"),
-    "tasks_resent": ("worker gone", "lost on the way", "asked anew", "infra", "grant"),
+    "updates_rejected": get_args(Rejection),
+    "updates_lost": (*LOST, "failed"),
+    "tasks_resent": ("worker gone", "lost on the way", "infra", "grant"),
     "messages_ignored": ("unknown or too old",),
-}  # fmt: skip
+}
 """Counters with a label for the reason. Known reasons start at 0, because `rate` and `increase` miss a counter that
 first appears as 1."""
 GAUGES = {
@@ -160,14 +158,14 @@ class Metrics:
             case events.AnsweredEvent():
                 self._observe("task_seconds", facts.seconds)
             case events.ResentEvent():
-                self._add("tasks_resent", reason=facts.reason)
+                self._add("tasks_resent", cause=facts.cause)
             case events.AwayEvent() if not self.is_store_away:
                 self.is_store_away = True
                 self._add("store_outages")
             case WaitingEvent():
                 self.troubles = facts.troubles
             case events.IgnoredEvent():
-                self._add("messages_ignored", reason=facts.reason)
+                self._add("messages_ignored", cause=facts.cause)
         if newest := self.scores.after(event, is_complete=bool(self.totals.evaluation)):
             self._evaluated(self.totals.evaluations.at(newest.version))
         elif self.totals.evaluation and not newest_scores(self.totals.evaluations):  # no training owner tells its own
@@ -212,9 +210,9 @@ class Metrics:
                 self.admitted[update] = facts.base
             case events.RejectedEvent():
                 self.admitted.pop(update, None)  # if its client moved to another group after the admission
-                self._add("updates_rejected", reason=facts.reason)
+                self._add("updates_rejected", cause=facts.cause)
             case events.LostEvent():
-                self._add("updates_lost", reason=facts.reason)
+                self._add("updates_lost", cause=facts.cause)
 
     def _committed(self, facts: events.CommittedEvent, event: Event) -> None:
         closed, self.closed, self.version = self.closed, None, event.version
@@ -277,8 +275,8 @@ class Metrics:
         histogram.labels(self.run)
         return histogram
 
-    def _add(self, name: str, count: float = 1.0, *, reason: str | None = None) -> None:
-        labels = () if reason is None else (self._known_value(name, reason_label(name, reason)),)
+    def _add(self, name: str, count: float = 1.0, *, cause: str | None = None) -> None:
+        labels = () if cause is None else (self._known_value(name, reason_label(name, cause)),)
         self._set(name, self.samples[name].get(labels, 0) + count, *labels)
 
     def _set(self, name: str, value: float | None, *labels: str) -> None:
@@ -298,15 +296,10 @@ class Metrics:
         return value
 
 
-def reason_label(counter: str, reason: str) -> str:
-    """The kind of a reason: the loop's own words, and no text from a worker or a library."""
-    cause = classify(Cause, reason)
-    if cause is Cause.ALL_ATTEMPTS:
-        return "attempts"
-    if cause is Cause.OVERDUE:
-        return "deadline"
-    head = reason.partition(":")[0]
-    return head if counter != "updates_lost" or head in LOST else "failed"
+def reason_label(counter: str, cause: str) -> str:
+    """The label under which a counter has the code of a cause."""
+    label = _COUNTED_AS.get(cause, cause)
+    return label if counter != "updates_lost" or label in LOST else "failed"
 
 
 @contextmanager

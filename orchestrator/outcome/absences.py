@@ -18,6 +18,7 @@ from quorate.orchestrator.outcome.reviews import with_review
 from quorate.orchestrator.storage.journal import read_ends, read_journal
 from quorate.orchestrator.storage.run_folder import REPORT, read_report
 from quorate.schemas import events as kinds
+from quorate.schemas.causes import Cause
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.report import Absence, Departure, Report
@@ -26,8 +27,6 @@ from quorate.schemas.run_records import Event
 NOTABLE = 0.2
 """A site that misses a smaller share of the versions is not worth a word."""
 MOST_NAMED = MOST_SENTENCES = 3
-_UNHEARD = "no update of "
-"""How the engine's warning of owners that never counted begins. Journals have no code for it."""
 
 
 class _Turnout:
@@ -35,6 +34,7 @@ class _Turnout:
 
     An owner misses the versions before it joins, and those that close while it owes an update. owing: its group.
     early: the versions up to the last hold. A deferred site has not missed them, because the run has waited for it.
+    has_warned: the run has named its simulated owners that never counted.
     """
 
     def __init__(self, evaluations: Evaluations) -> None:
@@ -43,6 +43,7 @@ class _Turnout:
         self.groups, self.owing = defaultdict[str, set[str]](set), dict[str, str]()
         self.joined: set[str] = set()
         self.early = 0
+        self.has_warned = False
         presence = (evaluations.experiment.get("simulate") or {}).get("presence") or {}
         self.owners_come_and_go = presence.get("name", "always") != "always"
 
@@ -66,6 +67,8 @@ class _Turnout:
                 self.counted.update(owners)
                 self.owing = {name: group for name, group in self.owing.items() if name not in owners}
                 self.missed.update(name for name, group in self.owing.items() if group == facts.group)
+            case kinds.WarnedEvent(cause=Cause.UNHEARD):
+                self.has_warned = True
             case kinds.JoinedEvent():
                 excused = self.early if facts.site in self.evaluations.early_start.deferred.sites else 0
                 self.missed.update(dict.fromkeys(facts.clients, self.closed.total() - excused))
@@ -85,7 +88,7 @@ class _Turnout:
         refused = site in known.refused
         return Absence(
             name=name, site=site, counted=times, versions=versions, unscored=unscored, refused=refused, left=left,
-            unready=unready and not refused,
+            unready=unready and not refused, warned=self.has_warned and not (site or unscored or left),
         )  # fmt: skip
 
 
@@ -121,14 +124,14 @@ def saved_report(folder: Path) -> Report:
 
 def sentences(missing: Iterable[Absence], warnings: Sequence[str] = ()) -> Iterator[str]:
     """A few sentences, the gravest first. warnings: the run's, if they are shown too; they are not repeated."""
-    has_warned = any(warning.startswith(_UNHEARD) for warning in warnings)
-    by_fate = defaultdict[str, list[str]](list)
+    by_fate = defaultdict[str, list[Absence]](list)
     for absence in sorted(missing, key=lambda a: (not a.never_counted, not _has_harmed(a), not a.unscored, a.counted)):
-        is_told = absence.refused or (has_warned and not (absence.site or absence.unscored or absence.left))
+        is_told = absence.refused or absence.warned
         if not (warnings and is_told):
-            by_fate[_fate(absence)].append(absence.name)
-    for fate, names in list(by_fate.items())[:MOST_SENTENCES]:
-        yield f"{listed(names, MOST_NAMED)} {fate.replace('was not', 'were not') if names[1:] else fate}"
+            by_fate[_fate(absence)].append(absence)
+    for alike in list(by_fate.values())[:MOST_SENTENCES]:
+        names = listed([absence.name for absence in alike], MOST_NAMED)
+        yield f"{names} {_fate(alike[0], 'were' if alike[1:] else 'was')}"
     if more := sum(map(len, list(by_fate.values())[MOST_SENTENCES:])):
         yield f"{counted(more, 'more owner')} missed versions or scores"
 
@@ -152,15 +155,15 @@ def _has_harmed(absence: Absence) -> bool:
     return bool(absence.left and (absence.left.fell or absence.left.at_risk))
 
 
-def _fate(absence: Absence) -> str:
+def _fate(absence: Absence, was: str = "was") -> str:
     if absence.unready:
-        return "was not ready in time, and took no part"
+        return f"{was} not ready in time, and took no part"
     if not absence.versions:
-        return "was not scored" if absence.unscored else "took no part"
+        return f"{was} not scored" if absence.unscored else "took no part"
     said = f"counted in {absence.counted:,} of {counted(absence.versions, 'version')}"
     if absence.left:
-        said += ", then left and was not scored" if absence.unscored else ", then left"
+        said += f", then left and {was} not scored" if absence.unscored else ", then left"
         return "; ".join((said, *consequences(absence.left)))
     if not absence.unscored:
         return said
-    return f"{said}, {'and' if absence.counted < absence.versions else 'but'} was not scored"
+    return f"{said}, {'and' if absence.counted < absence.versions else 'but'} {was} not scored"

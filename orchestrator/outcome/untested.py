@@ -9,12 +9,11 @@ from quorate.schemas.scores.untested import Cause, Untested
 
 _MOST_NAMED = 4
 _MORE_GROUPS = "add images of other patients or groups"
-_ALL_LABELS = " set use_all_labels: true with logistic,"
 
 CAUSES: dict[Cause, tuple[str, str]] = {
     "few": (
         "there are too few images or groups to set one aside",
-        f"{_MORE_GROUPS},{_ALL_LABELS} or in a simulation use fewer owners",
+        f"{_MORE_GROUPS}, set use_all_labels: true with logistic, or in a simulation use fewer owners",
     ),
     "given": ("the split that the data give has none", "mark some images as test, or give no split"),
     "privacy": ("with privacy, chance decides the part of each image or group, and drew none", _MORE_GROUPS),
@@ -94,8 +93,9 @@ def of_owners(untested: Untested, *, for_site: bool = False, has_captions: bool 
     if untested.chosen:
         yield f"no test image, and so no score, at {listed(untested.chosen, _MOST_NAMED)}: {_ALL_CHOSEN}"
     for cause, (reason, usual_cure) in CAUSES.items():
-        cure = _MORE_GROUPS if for_site and cause == "few" else usual_cure
-        cure = cure.replace(_ALL_LABELS, "") if has_captions else cure
+        cure = usual_cure
+        if cause == "few" and (for_site or has_captions):
+            cure = _MORE_GROUPS if for_site else f"{_MORE_GROUPS}, or in a simulation use fewer owners"
         if names := [name for name, own in untested.owners.items() if own == cause and name not in untested.chosen]:
             yield f"no test image, and so no score, at {listed(names, _MOST_NAMED)}: {reason} ({cure})"
 

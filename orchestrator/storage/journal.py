@@ -14,6 +14,7 @@ from pydantic import ValidationError
 
 from quorate.infra.disk import files
 from quorate.infra.disk.file_status import exists
+from quorate.schemas.causes import Reason
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.short_names import short_names_in
 from quorate.schemas.run_records import Event, read_event
@@ -36,9 +37,9 @@ class Journal:
         self.events.append(recorded)
         self.watch(recorded)
 
-    def record_ignored(self, at: float, version: int, reason: str) -> None:
+    def record_ignored(self, at: float, version: int, reason: Reason) -> None:
         """Record an entry of the stream that cannot be used."""
-        self.record("ignored", at, version, task="", reason=reason[:200])
+        self.record("ignored", at, version, task="", **reason.cut_to(200).facts)
 
     def announce(self, event: Event | None) -> None:
         """Show an event to those who watch, without recording it."""

@@ -16,7 +16,7 @@ def print_ending(result: Result) -> None:
     started = first(read_ends(folder), StartedEvent)
     steps = next_steps.after_run(report, folder, started.experiment)
     calls = [step for step in steps if for_caller(step.command) != step.command]
-    facts = [*short_report.protection(report, started.with_split_numbers(report.split_numbers).protection)]
+    facts = [*short_report.protection(report, started)]
     facts.append(short_report.ending(report, folder))
     console = stderr()
     lines = short_report.lines(report, calls, console.width, facts, next_steps.method_name(started.experiment))

@@ -8,6 +8,7 @@ from itertools import groupby
 from quorate.infra.terminal.formatting import duration, one_line
 from quorate.orchestrator.outcome import pace
 from quorate.schemas import events as kinds
+from quorate.schemas.causes import Cause
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.names import joined
 from quorate.schemas.report import Pace
@@ -15,8 +16,8 @@ from quorate.schemas.run_records import Event
 from quorate.schemas.waiting import KEY_HOLDER
 
 MOST_RANGES = 3
-_ROUTINE = ("too stale", "moved", "the run is on hold", "started anew")
-"""Reasons for a lost task that say nothing about its site."""
+_ROUTINE = (Cause.TOO_STALE, Cause.MOVED, Cause.RUN_ON_HOLD, "started anew")
+"""Causes of a lost task that say nothing about its site."""
 _STORES = {"redis": "Redis", "objects": "The object store", KEY_HOLDER: "The key holder"}
 
 
@@ -115,7 +116,7 @@ class Incidents:
 
     def _lose(self, owner: str, facts: kinds.Problem) -> None:
         is_given_up = isinstance(facts, kinds.LostEvent) and self.owing.pop(owner, "")
-        if facts.reason in _ROUTINE:
+        if facts.cause in _ROUTINE:
             return
         site = self.sites[self.tasks[facts.task]]
         site.lose_task(self.version + 1, facts.reason)

@@ -114,7 +114,7 @@ def print_summary(
     steps = list(next_steps.after_run(report, folder, started.experiment, file))
     is_demo = started.experiment.get("name") == "demo" and next_steps.data_name(started.experiment) == "icons"
     facts = [_DEMO] if is_demo else []
-    facts += short_report.protection(report, started.with_split_numbers(report.split_numbers).protection)
+    facts += short_report.protection(report, started)
     facts.append(short_report.ending(report, folder if _is_on_host(folder) else None))
     method = next_steps.method_name(started.experiment)
     print_lines(console, "\n".join(short_report.lines(report, steps, console.width, facts, method)))

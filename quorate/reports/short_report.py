@@ -1,6 +1,5 @@
 """A run on one screen: the result, what to worry about, and the next steps. `plain_text` has the full report."""
 
-import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -25,11 +24,12 @@ from quorate.reports.next_steps import has_untrained_shared
 from quorate.reports.screen import HEIGHT, Step, screen
 from quorate.schemas import exposure
 from quorate.schemas.advice import Command, Flag, advise
-from quorate.schemas.events import COARSE_NUMBERS, exposures_in
+from quorate.schemas.events import StartedEvent, exposures_in
 from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.measure import Measure, measure_of, owner_scores
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.method_profile import profile_of
+from quorate.schemas.migrations.causes import about_coarse_numbers
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Accuracies, Report
 from quorate.schemas.run_records import Event
@@ -56,7 +56,7 @@ def lines(report: Report, steps: Sequence[Step], width: int, facts: Sequence[str
     doubts = worries(report)
     more = Command("report", report.run, Flag("verbose"))
     grave = len(report.refusals) + len(exposure.warnings(report.exposures))
-    kept = min(grave, _MOST_EXPOSURES) + len(_about_last_bits(report)) + 1
+    kept = min(grave, _MOST_EXPOSURES) + len(about_coarse_numbers(report.warnings)) + 1
     whole = screen([head, joining], doubts, steps, width, more, kept=kept)
     if len(whole) > HEIGHT and (report.retrieval or any(_over_all_images(report))):  # they replace the second step
         return screen([head, joining], doubts, steps[:1], width, more, kept=kept)
@@ -200,7 +200,7 @@ def worries(report: Report) -> list[str]:
         for section in _sections.sections(report)
     }
     keys = ("exposed", "early", "review", "missing", "trust", "untested", "private")
-    gravest = [*absences.refusals(report.refusals), *_about_last_bits(report)]
+    gravest = [*absences.refusals(report.refusals), *about_coarse_numbers(report.warnings)]
     first = [*gravest, *(sentence for key in keys for sentence in said.pop(key, []))]
     first += (warning for warning in report.warnings if warning not in gravest)
     if skipped := sum(report.skipped.values()):
@@ -208,16 +208,12 @@ def worries(report: Report) -> list[str]:
     return [*first, *(sentence for sentences in said.values() for sentence in sentences)]
 
 
-def _about_last_bits(report: Report) -> list[str]:
-    """The warnings that older workers have weakened the masks. Like exposures, they never give way."""
-    return [warning for warning in report.warnings if COARSE_NUMBERS in warning]
-
-
-def protection(report: Report, promised: str) -> list[str]:
-    """A line on masks and on the spent privacy budget, if there are any. promised: what the run said at its start."""
+def protection(report: Report, started: StartedEvent) -> list[str]:
+    """A line on masks and on the spent privacy budget, if there are any."""
+    known = started.with_split_numbers(report.split_numbers)
+    promised = known.protection_in_words(with_budget=report.privacy is None)
     if report.privacy is None:
         return [f"Protection: {promised}."] if promised else []
-    promised = re.sub(r" \(epsilon [^)]*\)", "", promised)
     return ["; ".join(filter(None, (f"Privacy: {report.privacy}", promised))) + "."]
 
 

@@ -143,7 +143,7 @@ class TimelineBuilder:
             case kinds.RetriedEvent():
                 self.open["retries"] = self.open.get("retries", 0) + 1
             case kinds.IgnoredEvent():
-                self.ignored[facts.reason.partition(":")[0]] += 1
+                self.ignored[facts.cause] += 1
             case kinds.LoadedEvent() if event.version > 0 or self.closed:
                 self.open["taken_up"] = self.open.get("taken_up", 0) + 1
 
@@ -255,11 +255,11 @@ class OpenRound:
             case Resent(task_id=task, attempt=attempt, reason=reason) if task in self.tasks:
                 self._set_start([task], None)
                 clients = self.tasks[task].clients
-                self.resent.append(Resending(task=task, attempt=attempt, reason=reason, clients=clients))
+                self.resent.append(Resending(task=task, attempt=attempt, reason=reason.words, clients=clients))
             case Postponed():
                 self._set_start([decision.task_id], None)
             case Expired():
-                self._lose(decision.task_id, decision.reason)
+                self._lose(decision.task_id, decision.reason.words)
             case Retried():
                 self.retries = decision.number
 

@@ -170,5 +170,4 @@ def _remark(s: RunTimeline) -> str:
         return f"owned by {s.owner.name}" + ("" if s.owner.silent_s is None else f", silent {s.owner.silent_s:.1f} s")
     if s.status == "unfinished":
         return Command("run", Flag("resume", s.run))
-    short = s.reason.removeprefix(f"run {s.run}: ").replace(" cannot take part: ", ": ", 1)  # the column is narrow
-    return short or ("" if s.report else "ended elsewhere")
+    return s.reason or ("" if s.report else "ended elsewhere")

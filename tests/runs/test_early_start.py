@@ -19,7 +19,7 @@ from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.activity import Activity
 from quorate.schemas.causes import Stop
 from quorate.schemas.decisions import Sent
-from quorate.schemas.messages import STILL_ENCODING, Manifest
+from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import OpenTask
 from tests.support.embedded import Killed
 from tests.support.four_sites import FOUR
@@ -211,7 +211,7 @@ def test_one_failure_does_not_cost_a_site_its_place_after_it_has_asked_for_more_
                     "south",
                     "describe",
                     until=200.0,
-                    failure={"code": "infra", "pending": True, "message": STILL_ENCODING},
+                    failure={"code": "infra", "pending": True, "cause": "still encoding", "message": "it needs time"},
                 ),
                 Trouble("south", "describe", until=230.0, failure={"code": "infra", "message": "the store is away"}),
             ]

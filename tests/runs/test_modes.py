@@ -118,7 +118,7 @@ def test_a_mode_can_forbid_an_early_start(is_forbidden, add_mode, ticking):
     if is_forbidden:
         add_mode(NEVER_EARLY)
     ticking.troubles = [Work("south", "encode", seconds=40)]
-    outcome = ticking.run(joint(model=SLOW_BACKBONE, defaults="0.36", rounds=ROUNDS))
+    outcome = ticking.run(joint(model=SLOW_BACKBONE, rounds=ROUNDS))
     assert any(event.event == "deferred" for event in outcome.events) != is_forbidden
 
 
@@ -128,7 +128,7 @@ def test_a_plain_run_gives_the_same_model_without_any_mode(trouble, ticking, mon
         ticking.troubles = [trouble()]
         ticking.queues.clear()
         ticking.crashed.clear()
-        return ticking.run(joint(defaults="0.38", rounds=ROUNDS), name=name)
+        return ticking.run(joint(rounds=ROUNDS), name=name)
 
     with_modes = run("with")
     monkeypatch.setattr(modes, "__path__", [])

@@ -1,7 +1,7 @@
 """The engine decides as decisions.txt says. If that is meant to change, the failing test prints the new record.
 
 A record has a line for each second in which something was decided. `v2 of ENW` lacks south.
-Each trouble meets every kind of run under the defaults of 0.36, and one kind under each of the others.
+Each trouble meets every kind of run.
 """
 
 import contextlib
@@ -11,7 +11,6 @@ from itertools import groupby
 from pathlib import Path
 
 import pytest
-from quorate.schemas.earlier_defaults import RELEASES
 
 from quorate.infra.state_store.state import FileState
 from quorate.schemas.causes import Reason, Stop
@@ -24,8 +23,7 @@ from tests.support.ticking import Crash, Work, assert_true_waits, ticking
 __all__ = ["images", "ticking"]
 
 RECORD = Path(__file__).with_name("decisions.txt")
-OTHER_DEFAULTS = [release for release in RELEASES if release != "0.36"]
-ROUNDS = {"versions": 4, "in_flight": 4, "quorum": 3, "floor": 3, "deadline_s": 20, "tolerance": 0}
+ROUNDS = {"versions": 4, "in_flight": 4, "quorum": 3, "floor": 3, "deadline_s": 20, "tolerance": 0, "min_updates": 2}
 RUNS = {
     "plain": {},
     "masked": {"secure_aggregation": True},
@@ -56,15 +54,13 @@ START_EVENTS = ("paused", "postponed", "offline")
 
 
 def cases():
-    for row, trouble in enumerate(TROUBLES):
-        for column, defaults in enumerate(OTHER_DEFAULTS):
-            yield f"{trouble} {list(RUNS)[(row + column) % len(RUNS)]} {defaults}"
-        yield from (f"{trouble} {run} 0.36" for run in RUNS)
+    for trouble in TROUBLES:
+        yield from (f"{trouble} {run}" for run in RUNS)
     for trouble in ("slow-to-encode", "late", "off", "dead-in-round-2"):
-        yield from (f"{trouble} {run} 0.36" for run in OTHER_RUNS)
+        yield from (f"{trouble} {run}" for run in OTHER_RUNS)
     for act in ("finish", "kill"):
-        yield from (f"slow-to-encode {run} 0.36 {act}" for run in ("plain", "fedclip"))
-        yield from (f"dead-in-round-2 {run} 0.36 {act}" for run in RUNS)
+        yield from (f"slow-to-encode {run} {act}" for run in ("plain", "fedclip"))
+        yield from (f"dead-in-round-2 {run} {act}" for run in RUNS)
 
 
 def named(sites):
@@ -89,12 +85,9 @@ def in_words(kind, facts):
     return kind if kind in ("resumed", "retried") else f"{kind} {whom or 'nobody'}"
 
 
-def decisions(sites, trouble, run, defaults, act=""):
+def decisions(sites, trouble, run, act=""):
     """Run a case. act: what an operator does to the loop in second 18."""
-    rounds = ROUNDS | ({} if defaults in ("0.3", "0.4") else {"min_updates": 2})
-    made = joint(
-        model=SLOW_BACKBONE, defaults=defaults, rounds=rounds, start_s=45, pause_s=90, **(RUNS | OTHER_RUNS)[run]
-    )
+    made = joint(model=SLOW_BACKBONE, rounds=ROUNDS, start_s=45, pause_s=90, **(RUNS | OTHER_RUNS)[run])
     sites.troubles = [replace(found) for found in TROUBLES[trouble]]
     sites.settings = {"east": {"policy": {"same_members": True}}} if run == "same-members" else {}
     acts, seen, events = [act] if act else [], set(), []

@@ -26,7 +26,7 @@ DEADLINE_S = 60
 WAITING = {"versions": 20, "min_updates": 3}
 SETTLING = WAITING | {"tolerance": 0.015}
 BY_DEADLINE = {"versions": 6, "tolerance": None, "min_updates": 0}
-ENCODING = {"code": "client", "pending": True, "message": "still encoding images: 900 left, up to 9 min"}
+ENCODING = {"code": "client", "pending": True, "cause": "still encoding", "message": "900 images left"}
 
 
 def joint(rounds=SETTLING, **changes):

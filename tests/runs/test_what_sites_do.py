@@ -16,7 +16,7 @@ from quorate.infra.clock import VirtualClock
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.settings import Settings
 from quorate.infra.state_store.state import FileState
-from quorate.orchestrator.engine.core.facts import Heartbeats, Setback
+from quorate.orchestrator.engine.core.facts import Heartbeats
 from quorate.orchestrator.engine.core.groups import Roster
 from quorate.orchestrator.engine.core.site_status import busy_sites
 from quorate.orchestrator.engine.core.state import TaskNotes
@@ -148,7 +148,7 @@ def test_a_site_that_has_not_begun_to_join_has_images_to_encode_unless_it_says_o
     set_site(state, "late", signs={"is_claimed": True})
     assert busy_sites(state, 9.0) == {"late"}
     assert "encode" in waiting(awaited_clients.in_round(state, 9.0)).doing["late"]
-    excuse = Setback("describe-late-0", Cause.OTHER, "the owner has not approved it yet", 1.0)
+    excuse = Cause.UNAPPROVED.reason("the owner has not approved it yet")
     state.task_notes["describe-late-0"] = TaskNotes(excuse=excuse)
     assert "late" not in waiting(awaited_clients.in_round(state, 2.0)).doing
 

@@ -8,6 +8,7 @@ from quorate.orchestrator.engine.core.rules import Rules
 from quorate.orchestrator.engine.core.site import Site
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy
+from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Asked, Closed, DecisionHeader, Expired, Retried, Sent, Started
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL, BlobRef
@@ -75,7 +76,7 @@ def ask(state, *tasks, at=0.0, group=ALL):
 
 
 def expire(state, task_id):
-    return applied(state, Expired(version=state.version, task_id=task_id, reason="given up"))
+    return applied(state, Expired(version=state.version, task_id=task_id, reason=Cause.GIVEN_UP.reason()))
 
 
 def retry(state, at):

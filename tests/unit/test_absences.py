@@ -105,7 +105,7 @@ def test_a_refusal_is_told_once_and_marks_the_mean() -> None:
 def test_a_simulated_owner_that_never_counted_is_named_once() -> None:
     events, warning = [*begun(sites=""), *version(1, "abc", "ab"), *scored(1)], "no update of c was counted"
     assert said(events) == ["c counted in 0 of 1 version"]
-    assert said([*events, event("warned", None, 1, reason=warning)]) == [warning]
+    assert said([*events, event("warned", None, 1, cause="unheard", reason=warning)]) == [warning]
     assert said(events[:-1]) == ["c counted in 0 of 1 version, and was not scored"]
 
 

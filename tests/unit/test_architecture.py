@@ -260,7 +260,7 @@ def modes_plugged_in(module: str, source: str) -> list[str]:
 
 
 def values_not_wording(module: str, source: str) -> list[str]:
-    """Places where the engine reads a sentence. `schemas.causes.classify` does that for it."""
+    """Places where the engine reads a sentence. It decides on the codes of `schemas.causes`."""
     if not _within(module, ("orchestrator.engine",)):
         return []
     text = r"\b\w*(?:reason|words|message|why|excuse|refusal)"

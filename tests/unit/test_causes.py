@@ -1,79 +1,181 @@
-"""Causes are stored and sent as sentences, so every release must write and read the same ones."""
+"""Causes are stored and sent as codes. Records that have only sentences get theirs when they are read."""
+
+import errno
+import json
 
 import pytest
+from pydantic import ValidationError
 
-from quorate.schemas.causes import Cause, classify
+from quorate.schemas.causes import Cause, Reason, Stop
+from quorate.schemas.decisions import Expired, read_entry
+from quorate.schemas.errors import (
+    ApprovalPending,
+    BlobError,
+    GrantRefused,
+    KeyExpired,
+    QuorateError,
+    StillEncoding,
+)
+from quorate.schemas.messages import TaskFailure, to_loop
+from quorate.schemas.migrations import causes as stored_causes
+from quorate.schemas.run_records import read_event
+from quorate.workers.execution.failures import task_failure
+from tests.support.messages import TASK
 
 KEY_EXPIRED = "the S3 key that signed the URL has expired or was revoked"
-OVERDUE = "did not finish within the deadline"
+OVERDUE = "did not finish within the deadline of 60 s (rounds.deadline_s)"
+ADDRESS = {"run": "r", "task_id": "t", "attempt": 1, "code": "infra"}
 
-# The sentences of release 0.38, with what they have in their gaps. Stored runs and workers use them: never change one.
-RELEASED = [
-    (Cause.ALL_ATTEMPTS, "worker gone (3 attempts)", ("worker gone", "3")),
-    (Cause.WORKER_GONE, "worker gone", ()),
-    (Cause.LOST_ON_THE_WAY, "lost on the way", ()),
-    (Cause.KEYS_RENEWED, f"grant: {KEY_EXPIRED}", ()),
-    (Cause.NEVER_BEGUN, "deadline: no worker has begun it within 32 s", ("32",)),
-    (Cause.NOT_BEGUN, "no worker has begun it in time", ()),
-    (Cause.OFFLINE, "the site is offline", ()),
-    (Cause.REMOVED, "the site was removed", ()),
-    (Cause.RUN_ON_HOLD, "the run is on hold", ()),
-    (Cause.GIVEN_UP, "given up", ()),
-    (Cause.TOO_STALE, "too stale", ()),
-    (Cause.MOVED, "moved", ()),
-    (Cause.STILL_ENCODING, "still encoding images: 1,200 left, up to 3 min", (": 1,200 left, up to 3 min",)),
-    (Cause.OVERDUE, f"{OVERDUE} of 60 s (rounds.deadline_s)", (" of 60 s (rounds.deadline_s)",)),
-    (Cause.OVERDUE_WITH_CODE, f"infra: {OVERDUE} of 60 s (rounds.task_s)", ("infra: ", " of 60 s (rounds.task_s)")),
-    (Cause.DISK_FULL, "infra: its disk is full", ("infra: ",)),
-    (Cause.QUOTA_USED, "infra: its disk quota is used up", ("infra: ",)),
-    (Cause.KEY_EXPIRED, f"GET answered 400: {KEY_EXPIRED}", ("GET answered 400: ",)),
-    (Cause.WITH_ADVICE, "no images (check data.root)", ("no images (check data.root",)),
+# The sentences of formats 1 to 11, with their codes. Stored runs have both: never change one.
+OF_WORKERS = [
+    ("still encoding", "still encoding images: 1,200 left, up to 3 min"),
+    ("deadline", OVERDUE),
+    ("disk full", "a machine of site north failed: its disk is full"),
+    ("disk full", "a machine of site north failed: its disk quota is used up"),
+    ("key expired", f"GET answered 400: {KEY_EXPIRED}"),
+    ("unapproved", "the owner has not approved experiment 0123 yet (at the site: quorate approve 0123)"),
+    *(("failed", words) for words in ("out of memory", "two\nlines", "{0} {} .* [", "worker gone again")),
 ]
-SETS = (Cause,)
-CAUSES = [cause for causes in SETS for cause in causes]
+OF_TASKS = [
+    *OF_WORKERS,
+    ("attempts", "worker gone (3 attempts)"),
+    ("attempts", f"infra: {OVERDUE} (3 attempts)"),
+    ("worker gone", "worker gone"),
+    ("lost on the way", "lost on the way"),
+    ("keys renewed", f"grant: {KEY_EXPIRED}"),
+    ("grant", f"grant: GET answered 400: {KEY_EXPIRED}"),
+    ("infra", "infra: S3 said no"),
+    ("never begun", "deadline: no worker has begun it within 32 s"),
+    ("deadline", "deadline"),
+    ("not begun", "no worker has begun it in time"),
+    ("offline", "the site is offline"),
+    ("removed", "the site was removed"),
+    ("run on hold", "the run is on hold"),
+    ("given up", "given up"),
+    ("too stale", "too stale"),
+    ("moved", "moved"),
+    ("started anew", "started anew"),
+    ("no result in the manifest", "no result in the manifest"),
+]
+OF_STOPS = [
+    ("settled", "the model has settled"),
+    ("on request", "it was ended with `quorate finish`"),
+    ("needs removed site", "it needs north, south, which the coordinator has removed"),
+    ("on hold", "an offline site may still return"),
+    ("no improvement", "the validation macro_f1 has not improved since version 7"),
+    ("budgets spent", "3 of 4 owners have spent their privacy budget"),
+    ("other", "a reason that nobody knows"),
+]
+OF_EVENTS = [
+    *((event, *row) for event in ("lost", "unevaluated", "resent", "postponed") for row in OF_TASKS[:2]),
+    ("refined", "given up", "given up"),
+    ("rejected", "not finite", "not finite"),
+    ("warned", "unheard", "no update of c was counted, so the model has not learned from their images"),
+    ("paused", "absent sites", "waiting for south (no answer)"),
+    ("ignored", "duplicate", "duplicate"),
+    ("ignored", "unknown or too old", "unknown or too old"),
+    ("ignored", "unreadable entry", "unreadable manifest: Field required"),
+    ("ignored", "wrong sender", "north has no open task v1-south-2"),
+    ("ignored", "invalid decision", "closed: 2 counted updates are gone"),
+    ("ignored", "not signed", "an answer of site north has no valid signature: is its key retired?"),
+]
 
 
-def name_of(cause):
-    return f"{type(cause).__name__}.{cause.name}"
+def stored_facts(event, **facts):
+    return read_event(json.dumps({"event": event, "at": 0, "wall": 0, "version": 1, "facts": facts})).facts
 
 
-@pytest.mark.parametrize("cause", CAUSES, ids=name_of)
-def test_every_cause_is_read_back_from_its_own_words(cause):
-    details = ("first", "second")[: cause.value.count("{}")]
-    words = cause.words(*details)
-    assert classify(type(cause), words) is cause
-    assert cause.details(words) == details
+def stored_decision(kind, **fields):
+    return read_entry("decision", json.dumps({"kind": kind, "version": 1, **fields}))
 
 
-@pytest.mark.parametrize(("cause", "sentence", "details"), RELEASED, ids=[name_of(row[0]) for row in RELEASED])
-def test_a_released_sentence_is_still_read_and_written(cause, sentence, details):
-    assert classify(type(cause), sentence) is cause
-    assert cause.details(sentence) == details
-    assert cause.words(*details) == sentence
+@pytest.mark.parametrize(("code", "words"), OF_TASKS)
+def test_a_stored_sentence_about_a_task_gets_its_code_and_keeps_its_words(code, words):
+    facts = {"cause": code, "reason": words}
+    assert stored_decision("expired", task_id="t", reason=words).reason.facts == facts
+    assert stored_facts("lost", reason=words) == facts
 
 
-def test_the_sentence_of_every_cause_is_pinned():
-    pinned = {name_of(cause) for cause, _, _ in RELEASED}
-    assert pinned == {name_of(cause) for cause in CAUSES if cause.name != "OTHER"}
+@pytest.mark.parametrize(("code", "words"), OF_STOPS)
+def test_a_stored_sentence_about_a_stop_gets_its_code_and_keeps_its_words(code, words):
+    facts = {"cause": code, "reason": words}
+    assert stored_decision("stopped", reason=words).reason.facts == facts
+    assert stored_facts("stopped", reason=words) == facts
+    assert stored_facts("finished", status="finished", reason=words) == facts | {"status": "finished"}
 
 
-@pytest.mark.parametrize("causes", SETS)
-@pytest.mark.parametrize("words", ["", "out of memory", "two\nlines", "{0} {} .* [", "worker gone again"])
-def test_any_other_text_has_the_last_cause(causes, words):
-    assert classify(causes, words) is causes.OTHER
-    assert causes.OTHER.words(words) == words
+@pytest.mark.parametrize(("event", "code", "words"), OF_EVENTS)
+def test_a_stored_event_gets_its_code(event, code, words):
+    assert stored_facts(event, reason=words) == {"cause": code, "reason": words}
 
 
-def test_a_sentence_of_another_cause_has_no_details():
-    assert Cause.ALL_ATTEMPTS.details("worker gone") == ()
+@pytest.mark.parametrize(("code", "words"), OF_WORKERS)
+def test_a_stored_failure_gets_its_code(code, words):
+    failure = read_entry("failure", json.dumps(ADDRESS | {"message": words}))
+    assert failure.reason.facts == {
+        "cause": code,
+        "reason": words,
+    }
 
 
-def test_the_last_attempt_counts_before_the_reason_for_which_it_has_failed():
-    assert classify(Cause, f"infra: {OVERDUE} of 60 s (rounds.deadline_s) (3 attempts)") is Cause.ALL_ATTEMPTS
+def test_a_stored_report_says_of_which_owners_it_has_warned():
+    missing = [{"site": "", "unscored": False}, {"site": "", "unscored": True}, {"site": "north", "unscored": False}]
+    for warning, warned in (("no update of c was counted", [True, None, None]), ("any other", [None] * 3)):
+        report = stored_causes.report({"status": "finished", "missing": missing, "warnings": [warning]})
+        assert [absence.get("warned") for absence in report["missing"]] == warned
 
 
-def test_a_huge_text_is_read():
+def test_a_stored_decision_without_a_sentence_has_no_reason():
+    assert stored_decision("stopped", reason="").reason is None
+    assert stored_decision("refined", task_id="t", refused="").refused is None
+
+
+def test_a_code_counts_whatever_its_words_are():
+    expired = Expired(version=1, task_id="t", reason=Cause.FAILED.reason("too stale"))
+    assert read_entry("decision", expired.model_dump_json()) == expired
+    assert stored_facts("lost", **expired.reason.facts)["cause"] == Cause.FAILED
+    failure = TaskFailure(**ADDRESS, cause=Cause.DISK_FULL, message=OVERDUE)
+    assert read_entry("failure", to_loop(failure)) == failure
+
+
+def test_a_huge_sentence_is_read():
     huge = "a line of a traceback (one of many)\n" * 40_000 + "and no more"
-    assert [classify(causes, huge) for causes in SETS] == [causes.OTHER for causes in SETS]
-    assert classify(Cause, f"{huge}its disk is full") is Cause.DISK_FULL
-    assert Cause.STILL_ENCODING.details(f"still encoding images{huge}") == (huge,)
+    assert stored_facts("lost", reason=huge)["cause"] == Cause.FAILED
+    assert stored_facts("lost", reason=f"{huge}its disk is full")["cause"] == Cause.DISK_FULL
+
+
+@pytest.mark.parametrize(
+    ("error", "cause"),
+    [
+        (type("SoftTimeLimitExceeded", (Exception,), {})("any words"), Cause.OVERDUE),
+        (StillEncoding("any words"), Cause.STILL_ENCODING),
+        (KeyExpired("any words"), Cause.KEY_EXPIRED),
+        (ApprovalPending("any words"), Cause.UNAPPROVED),
+        (OSError(errno.ENOSPC, "any words"), Cause.DISK_FULL),
+        (OSError(errno.EDQUOT, "any words"), Cause.DISK_FULL),
+        (GrantRefused(KEY_EXPIRED), Cause.FAILED),
+        (BlobError("its disk is full"), Cause.FAILED),
+        (QuorateError(OVERDUE), Cause.FAILED),
+    ],
+)
+def test_a_worker_sends_the_cause_by_the_class_of_its_error(error, cause):
+    assert task_failure(TASK, error).cause == cause
+
+
+def test_a_worker_cannot_give_a_cause_of_the_loop():
+    with pytest.raises(ValidationError):
+        read_entry("failure", json.dumps(ADDRESS | {"cause": Cause.KEYS_RENEWED, "message": "no"}))
+
+
+def test_a_failure_without_a_special_cause_has_the_fields_that_every_protocol_reads():
+    assert json.loads(to_loop(TaskFailure(**ADDRESS, message="no"))) == ADDRESS | {"message": "no"}
+
+
+def test_no_code_has_two_meanings():
+    codes = [*Stop.__members__.values(), *Cause.__members__.values()]
+    assert len(set(codes)) == len(codes)
+
+
+def test_a_reason_needs_one_detail_for_each_gap():
+    with pytest.raises(ValidationError):
+        Reason.of(Cause.ALL_ATTEMPTS, "worker gone")

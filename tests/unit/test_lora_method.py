@@ -25,6 +25,7 @@ from quorate.orchestrator.engine.core.decide import attendance
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring.time_left import TimeLeft, time_left_of
 from quorate.orchestrator.outcome import tuning
+from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Expired, Resent
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data
@@ -164,7 +165,7 @@ def test_the_last_scores_do_not_wait_for_hours_if_the_pool_is_dead(now, started_
     state = state_of(plan(resolved()).experiment.model_copy(update={"sites": None}), version=15)
     state.open["t"] = OpenTask(task_id="t", kind="evaluate", base=15, clients=(), asked_at=0, started_at=started_at)
     assert any(isinstance(action, Expired) for action in attendance.check(state, now)) == gives_up
-    applied(state, Resent(version=15, task_id="t", attempt=2, reason="worker gone"), at=now)
+    applied(state, Resent(version=15, task_id="t", attempt=2, reason=Cause.WORKER_GONE.reason()), at=now)
     assert not attendance.check(state, now + 100), "a worker that has just died gets time to return"
 
 

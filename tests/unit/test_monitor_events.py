@@ -39,8 +39,6 @@ from quorate.workers.governance.ledger import Ledger
 from tests.support.messages import FAILURE, MANIFEST, TASK
 from tests.support.site_federation import command
 
-UNAPPROVED_IN_0_19 = "refused: the owner has not approved experiment 0123456789ab yet"
-
 
 def failure_after(author: Any, body: str, error_type: type[Exception] | None = None) -> tuple[str, bool] | None:
     answers = LastAnswer(MagicMock())
@@ -135,7 +133,6 @@ def test_a_cause_is_short_plain_text() -> None:
         ({"cause": "why"}, "task-failed", "why"),
         ({"cause": "why", "is_late": True}, "task-retried", "why"),
         ({}, "task-failed", "the log of the site has the reason"),  # from a site before 0.12
-        ({"cause": UNAPPROVED_IN_0_19}, "task-retried", UNAPPROVED_IN_0_19),
     ],
 )
 def test_the_relay_passes_the_cause_on(fields: dict[str, Any], type: str, shown: str) -> None:

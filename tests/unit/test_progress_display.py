@@ -17,6 +17,7 @@ from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.reports.plain_text import print_report, print_summary
 from quorate.reports.timeline import TimelineBuilder
+from quorate.schemas.causes import Cause
 from quorate.schemas.messages import overdue
 from quorate.schemas.report import Accuracies, HeldOut, Report
 from quorate.schemas.run_records import Event, LedgerEntry
@@ -67,7 +68,7 @@ def _watch(console: Console, events: list[Event], versions: int = 4, *, verbose:
 
 def test_the_loss_of_an_earlier_update_announces_no_further_version() -> None:
     console = _console(terminal=False)
-    _watch(console, [*RUN, _event("lost", 9.5, 1, "bob", base=0, reason="the run is on hold")])
+    _watch(console, [*RUN, _event("lost", 9.5, 1, "bob", base=0, **Cause.RUN_ON_HOLD.reason().facts)])
     assert re.findall(r"v(\d+) +lost bob", _text(console)) == ["1"]
 
 
@@ -163,8 +164,10 @@ def _lines(*events: Event, terminal: bool = False, width: int = 80) -> list[str]
     return _text(console).splitlines()
 
 
-def _lost(who: str, reason: str = "deadline", version: int = 3) -> Event:
-    return _event("lost", 1.0, version, who, task=f"v3-{who}", reason=reason)
+def _lost(who: str, reason: str = "", version: int = 3, *, cause: Cause | None = None) -> Event:
+    """An update that is lost by its deadline, or else with a worker's error."""
+    facts = (cause or (Cause.FAILED if reason else Cause.OVERDUE)).reason(reason).facts
+    return _event("lost", 1.0, version, who, task=f"v3-{who}", **facts)
 
 
 def _short(*events: Event, terminal: bool = False, versions: int = 4) -> list[str]:
@@ -216,7 +219,7 @@ def test_a_run_that_makes_versions_gets_no_reminder(monkeypatch: pytest.MonkeyPa
 def test_a_reason_that_is_no_routine_is_told_once_and_only_the_first_few_are() -> None:
     same = [_lost(f"c{i}", "out of memory") for i in range(300)]
     others = [_lost(f"d{i}", f"cannot read {i}.png") for i in range(300)]
-    assert _short(_lost("a", overdue(60, "rounds.deadline_s")), _lost("b", "too stale"), *same, *others) == [
+    assert _short(_lost("a", overdue(60), cause=Cause.OVERDUE), _lost("b", cause=Cause.TOO_STALE), *same, *others) == [
         "version 4: lost c0: out of memory",
         "version 4: lost d0: cannot read 0.png",
         "version 4: lost d1: cannot read 1.png",
@@ -298,8 +301,9 @@ def test_an_outage_is_told_also_to_who_wants_to_read_the_result_alone() -> None:
 def test_what_went_wrong_is_told_of_the_version_in_which_the_report_tells_it(
     versions: int, status: str, number: int
 ) -> None:
-    lost = [_event("lost", 1.0, n, who, task=f"v{n}-{who}", reason="deadline") for n, who in enumerate(("ann", "bob"))]
-    asked = _event("unevaluated", 3.0, 1, "bob", task="v1-evaluate-bob", reason="deadline")
+    overdue = Cause.OVERDUE.reason().facts
+    lost = [_event("lost", 1.0, n, who, task=f"v{n}-{who}", **overdue) for n, who in enumerate(("ann", "bob"))]
+    asked = _event("unevaluated", 3.0, 1, "bob", task="v1-evaluate-bob", **overdue)
     closed = {"counted": 1, "late": 0, "without": [], "seconds": 1.0, "updates": []}
     events = [lost[0], _event("closed", 2.0, 1, **closed), asked, lost[1], _event("finished", 3.0, 1, status=status)]
     console = _console(terminal=False)

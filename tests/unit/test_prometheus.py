@@ -10,6 +10,7 @@ import pytest
 from quorate.infra.local.free_ports import free_port, is_free
 from quorate.orchestrator.engine.effects import admission, stacks, update_checks
 from quorate.orchestrator.monitoring.prometheus import LOST, NAMED_CLIENTS, VALUES, Metrics, reason_label, serve
+from quorate.schemas.causes import Cause
 from quorate.schemas.errors import SettingsError
 from quorate.schemas.run_records import Event
 from tests.support.capabilities import HAS_PROC
@@ -51,7 +52,7 @@ DESCRIBED = event(
 def test_what_is_asked_is_in_flight_until_it_is_answered_refused_or_lost() -> None:
     first = [LOADED, asked("a0"), asked("a1"), asked("b0"), asked("c")]
     assert value(of(*first), "in_flight") == 4
-    rest = [came("accepted", "a0"), came("rejected", "a1", reason="not finite"), came("lost", "b0", reason="deadline")]
+    rest = [came("accepted", "a0"), came("rejected", "a1", cause="not finite"), came("lost", "b0", cause="deadline")]
     after = of(*first, *rest)
     assert value(after, "in_flight") == 1
     assert value(after, "waiting_updates") == 1
@@ -62,7 +63,7 @@ def test_what_is_asked_is_in_flight_until_it_is_answered_refused_or_lost() -> No
 
 
 def test_a_lost_update_that_comes_after_all_is_not_in_flight_twice() -> None:
-    found = of(LOADED, asked("a0"), came("lost", "a0", reason="deadline"), came("late", "a0", lag=1))
+    found = of(LOADED, asked("a0"), came("lost", "a0", cause="deadline"), came("late", "a0", lag=1))
     assert (value(found, "in_flight"), value(found, "waiting_updates")) == (0, 1)
 
 
@@ -114,8 +115,8 @@ def test_an_update_that_a_close_left_behind_is_not_admitted_twice() -> None:
 
 
 def test_an_admitted_update_of_a_client_that_is_moved_waits_no_longer_and_a_second_one_takes_nothing_away() -> None:
-    moved = event("rejected", 1, "a0", task="v0-a0", base=0, bytes=0, reason="moved")
-    again = event("rejected", 1, "b0", task="v0-b0-again", base=0, bytes=0, reason="counted")
+    moved = event("rejected", 1, "a0", task="v0-a0", base=0, bytes=0, cause="moved")
+    again = event("rejected", 1, "b0", task="v0-b0-again", base=0, bytes=0, cause="counted")
     assert value(of(LOADED, came("accepted", "a0"), came("accepted", "b0"), moved, again), "waiting_updates") == 1
 
 
@@ -149,9 +150,9 @@ def test_what_goes_wrong_on_the_way_is_counted_too() -> None:
     found = of(
         LOADED,
         event("retried", 0, accepted=1, group="all"),
-        event("resent", 0, task="v0-a0", attempt=2, reason="worker gone"),
-        event("ignored", 0, task="v0-a0", reason="unknown or too old"),
-        event("unevaluated", 0, "a0", task="v0-evaluate-pool", base=0, reason="deadline"),
+        event("resent", 0, task="v0-a0", attempt=2, cause="worker gone"),
+        event("ignored", 0, task="v0-a0", cause="unknown or too old"),
+        event("unevaluated", 0, "a0", task="v0-evaluate-pool", base=0, cause="deadline"),
         event("answered", 0, task="v0-a0", encodes=24, seconds=2.0),
     )
     assert [value(found, f"{name}_total") for name in ("rounds_retried", "evaluations_missing", "images_encoded")] == [
@@ -192,7 +193,7 @@ def test_a_site_that_joins_late_counts_from_then_on() -> None:
 def test_who_never_answers_an_evaluation_does_not_hold_it_up_and_an_older_one_changes_nothing() -> None:
     newer = [
         *scored(5, a0=0.5, a1=0.75, b0=0.25),
-        event("unevaluated", 6, "sketch", base=5, task="t", reason="deadline"),
+        event("unevaluated", 6, "sketch", base=5, task="t", cause="deadline"),
     ]
     found = of(DESCRIBED, *newer, *scored(0, a0=0.0, a1=0.0, b0=0.0, sketch=0.0))
     assert (value(found, "evaluated_version"), value(found, "accuracy_mean_ratio")) == (5, 0.5)
@@ -208,21 +209,22 @@ def test_many_clients_are_not_named() -> None:
 
 
 @pytest.mark.parametrize(
-    ("counter", "reason", "label"),
+    ("counter", "cause", "label"),
     [
-        ("updates_lost", "deadline", "deadline"),
-        ("updates_lost", "too stale", "too stale"),
-        ("updates_lost", "worker gone (3 attempts)", "attempts"),
-        ("updates_lost", "infra: S3 said no (3 attempts)", "attempts"),
-        ("updates_lost", "ValueError in /home/ann/photo.png", "failed"),
-        ("tasks_resent", "infra: S3 said no", "infra"),
-        ("tasks_resent", "worker gone", "worker gone"),
-        ("messages_ignored", "unreadable manifest: Field required", "unreadable manifest"),
+        ("updates_lost", Cause.OVERDUE, "deadline"),
+        ("updates_lost", Cause.NEVER_BEGUN, "deadline"),
+        ("updates_lost", Cause.TOO_STALE, "too stale"),
+        ("updates_lost", Cause.ALL_ATTEMPTS, "attempts"),
+        ("updates_lost", Cause.DISK_FULL, "failed"),
+        ("tasks_resent", Cause.INFRA, "infra"),
+        ("tasks_resent", Cause.KEYS_RENEWED, "grant"),
+        ("tasks_resent", Cause.WORKER_GONE, "worker gone"),
+        ("messages_ignored", Cause.UNREADABLE, "unreadable entry"),
         ("updates_rejected", "not finite", "not finite"),
     ],
 )
-def test_a_reason_is_cut_to_its_kind(counter: str, reason: str, label: str) -> None:
-    assert reason_label(counter, reason) == label
+def test_a_cause_has_the_label_of_its_kind(counter: str, cause: str, label: str) -> None:
+    assert reason_label(counter, cause) == label
 
 
 def test_a_reason_of_the_loop_begins_at_0_so_that_its_first_time_is_an_increase() -> None:
@@ -235,7 +237,7 @@ def test_a_reason_of_the_loop_begins_at_0_so_that_its_first_time_is_an_increase(
 
 
 def test_a_label_has_few_values_whatever_comes() -> None:
-    found = of(LOADED, *(came("rejected", f"c{i}", reason=f"reason {i}") for i in range(VALUES + 5)))
+    found = of(LOADED, *(came("rejected", f"c{i}", cause=f"reason {i}") for i in range(VALUES + 5)))
     assert value(found, "updates_rejected_total", reason="other") == 5
 
 

@@ -12,6 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from quorate.orchestrator.engine.core import facts, owners
 from quorate.orchestrator.engine.core.groups import Roster
 from quorate.orchestrator.engine.core.state import RunState
+from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Closed, Resent
 from quorate.schemas.errors import AggregationError
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description, Manifest, Rejected, Split
@@ -212,7 +213,7 @@ def test_a_new_attempt_waits_to_be_started_again() -> None:
     (task,) = _ask(state, "ann", at=0.0)
     mark_started(state, task.task_id, 1.0)
     mark_sent(state, task.task_id)
-    applied(state, Resent(version=0, task_id=task.task_id, attempt=2, reason="worker gone"), at=2.0)
+    applied(state, Resent(version=0, task_id=task.task_id, attempt=2, reason=Cause.WORKER_GONE.reason()), at=2.0)
     again = state.open[task.task_id]
     assert (again.attempt, again.started_at, again.sent, again.asked_at) == (2, None, False, 0.0)
     assert state.ledger.entries["ann"] == LedgerEntry(asked=1)  # an attempt is no new asking
@@ -410,7 +411,7 @@ class Life(RuleBasedStateMachine):
             self.state.lag(task) <= self.state.spec.max_staleness and (client, task.base, ALL) not in self.state.seen
         )
         if fate == "lost":
-            applied(self.state, facts.ResultLost(task, client, "no result", 1.0))
+            applied(self.state, facts.ResultLost(task, client, Cause.NO_RESULT.reason(), 1.0))
         elif fate == "accepted" and admissible:
             applied(self.state, facts.UpdateAccepted(task, _result(client), 1, 1.0))
         else:

@@ -17,8 +17,8 @@ from minio.credentials import Provider, providers
 from quorate.infra import logs, settings
 from quorate.infra.object_store import blobs, presigned, s3_keys
 from quorate.infra.runtime import connect_blobs
+from quorate.schemas.causes import KEY_EXPIRED
 from quorate.schemas.errors import BlobUnavailable, GrantRefused, SettingsError
-from quorate.schemas.messages import KEY_EXPIRED
 from quorate.workers.execution.blob_client import BlobClient
 from tests.support.aws_s3 import Aws, serving
 

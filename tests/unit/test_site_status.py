@@ -14,7 +14,7 @@ from quorate.orchestrator.engine.core.site import Status, StatusName
 from quorate.orchestrator.engine.core.site_status import GONE_S
 from quorate.orchestrator.engine.core.state import Pause, Phase
 from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.causes import Stop
+from quorate.schemas.causes import Cause, Stop
 from quorate.schemas.decisions import Postponed, Stopped
 from quorate.schemas.experiment import START_S
 from quorate.schemas.messages import Description
@@ -68,7 +68,7 @@ def start_with(outlook, **fields):
         ({"silent_since": 4, "stop": Stop.ON_REQUEST.reason()}, 10, Status("gone")),
         ({"has_joined": False}, 10, Status("encoding", JOINS_BY)),
         ({"has_joined": False}, JOINS_BY, Status("invited")),
-        ({"has_joined": False, "excuse": "not approved yet"}, 10, Status("invited")),
+        ({"has_joined": False, "excuse": Cause.UNAPPROVED.reason()}, 10, Status("invited")),
         ({"has_joined": False, "silent_since": 4}, 10, Status("gone")),
     ],
 )

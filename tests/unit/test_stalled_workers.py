@@ -78,8 +78,8 @@ class Watched:
         for task in started:
             mark_started(self.state, task.task_id, now)
         for task, cause in lost:
-            applied(self.state, facts.Setback(task.task_id, cause, cause.words(), now))
-            self.repeat(task, cause.words())
+            applied(self.state, facts.Setback(task.task_id, cause.reason(), now))
+            self.repeat(task, cause.reason())
         return [cause for _, cause in lost]
 
     def _check_sites(self, now):
@@ -125,7 +125,7 @@ def test_the_last_heartbeat_of_a_failed_attempt_is_no_work(tmp_path):
     watched.hear(1)
     failure = TaskFailure(run="r", task_id="t", attempt=1, code="infra", message="out of memory")
     applied(watched.state, facts.Heard(failure))
-    watched.repeat(watched.task, "out of memory")
+    watched.repeat(watched.task, failure.reason)
     watched.hear(1)
     assert watched.task.started_at is None and not watched.hear() and not watched.withdrawn()
 
@@ -148,7 +148,7 @@ def test_a_stall_does_not_lose_the_tasks_that_wait_behind_the_stalled_one(tmp_pa
 
 def test_a_late_site_that_encodes_on_after_a_stall_has_no_excuse_left(tmp_path):
     watched = Watched(tmp_path, "describe")
-    applied(watched.state, Postponed(version=0, task_id="t", attempt=2, reason=Cause.WORKER_GONE.words(), delay_s=30))
+    applied(watched.state, Postponed(version=0, task_id="t", attempt=2, reason=Cause.WORKER_GONE.reason(), delay_s=30))
     assert watched.state.notes(watched.task).excuse
     watched.hear(1)
     assert watched.task.started_at is not None and not watched.state.notes(watched.task).excuse

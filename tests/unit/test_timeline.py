@@ -13,6 +13,7 @@ from quorate.infra.state_store.stream import Entry
 from quorate.infra.terminal import formatting
 from quorate.reports import plain_text
 from quorate.reports.timeline import OpenRound, TimelineBuilder
+from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Asked, Decision, Expired, Resent, Retried
 from quorate.schemas.from_events.timeline import (
     LateUpdate,
@@ -44,7 +45,7 @@ EVENTS = [
     event("accepted", 12.0, 0, "ann", task="v0-ann"),
     event("rejected", 12.0, 0, "cem", task="v0-cem", reason="not finite", detail="gate.weight"),
     event("resent", 13.0, 0, task="v0-bob", attempt=2, reason="worker gone"),
-    event("ignored", 13.0, 0, task="v0-ann", reason="duplicate"),
+    event("ignored", 13.0, 0, task="v0-ann", **Cause.DUPLICATE.reason().facts),
     closed(14.0, 1, [("ann", 0)], ["bob"], quorum_s=3.0, grace_s=1.0),
     event("committed", 14.0, 1, fold_s=0.1, commit_s=0.2),
     event("loaded", 14.0, 1, open={"bob": "v0-bob"}, accepted=[]),
@@ -179,8 +180,8 @@ def test_of_an_open_round_the_stream_says_who_is_here_and_who_is_not() -> None:
     behind = [
         asked,
         manifest("v3-ann", "ann"),
-        Resent(version=3, task_id="v3-bob", attempt=2, reason="worker gone"),
-        Expired(version=3, task_id="v3-cem", reason="deadline"),
+        Resent(version=3, task_id="v3-bob", attempt=2, reason=Cause.WORKER_GONE.reason()),
+        Expired(version=3, task_id="v3-cem", reason=Cause.OVERDUE.reason()),
         TaskFailure(run="r", task_id="v3-dan", attempt=1, code="client", message="no such file"),
         Retried(version=3, number=1),
         manifest("v2-eve", "eve"),

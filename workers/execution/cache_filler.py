@@ -20,7 +20,7 @@ from quorate.data.encoding.features import Features
 from quorate.data.splitting.owners import Owners
 from quorate.learning.opening import load_method
 from quorate.schemas.errors import ConfigError, DataError, StillEncoding
-from quorate.schemas.messages import STILL_ENCODING, Task
+from quorate.schemas.messages import Task
 from quorate.schemas.names import unknown_names
 from quorate.workers.execution.needed_features import Need, needs_of
 from quorate.workers.execution.resources import Resources
@@ -45,7 +45,7 @@ def within_deadline(started: float, deadline_s: float) -> Listener:
         used_s, left_s = time.monotonic() - started, step.left / overall.per_second
         is_too_late = used_s >= LATE_SHARE * deadline_s and used_s + left_s > LAST_SHARE * deadline_s
         if step.left and step.is_kept and is_too_late:
-            raise StillEncoding(f"{STILL_ENCODING}: {step.left:,} left, up to {ceil(left_s / 60)} min")
+            raise StillEncoding(f"still encoding images: {step.left:,} left, up to {ceil(left_s / 60)} min")
 
     return note
 

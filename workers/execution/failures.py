@@ -15,12 +15,14 @@ from typing import Literal
 from quorate.compute import device
 from quorate.compute.gpu_errors import first_line, gpu_failure, is_gpu_error
 from quorate.infra import memory
+from quorate.schemas.causes import Cause, WorkerCause
 from quorate.schemas.errors import (
     ApprovalPending,
     BlobError,
     ConnectionTooSlow,
     DataError,
     GrantRefused,
+    KeyExpired,
     PluginError,
     QuorateError,
     Refused,
@@ -29,14 +31,14 @@ from quorate.schemas.errors import (
     WeightsUnavailable,
     WorkerFault,
 )
-from quorate.schemas.messages import DISK_FULL, QUOTA_USED, Task, TaskFailure, TaskReference, overdue
+from quorate.schemas.messages import Task, TaskFailure, TaskReference, overdue
 from quorate.workers.execution.site import Site
 
 GPU_CURE = "run `quorate check --gpu` there, or set QUORATE_DEVICE=cpu"
 
+_NO_ROOM = {errno.ENOSPC: "its disk is full", errno.EDQUOT: "its disk quota is used up"}
 _MACHINE_ERRORS = {
-    errno.ENOSPC: DISK_FULL,
-    errno.EDQUOT: QUOTA_USED,
+    **_NO_ROOM,
     errno.EIO: "its disk cannot be read or written",
     errno.EROFS: "its disk is read-only",
     errno.ESTALE: "its network disk is no longer available",
@@ -51,9 +53,23 @@ def task_failure(task: Task | TaskReference, error: Exception, site: Site | None
     message = overdue(task.deadline_s, task.deadline_key) if is_timeout(error) else public_message(error, site)
     return TaskFailure(
         run=task.run, task_id=task.task_id, attempt=task.attempt, code=failure_code(error, site), message=message,
-        unreadable=isinstance(error, DataError), refused=site is not None and is_refusal(error),
-        pending=isinstance(error, ApprovalPending | StillEncoding),
+        cause=_cause(error, site), unreadable=isinstance(error, DataError),
+        refused=site is not None and is_refusal(error), pending=isinstance(error, ApprovalPending | StillEncoding),
     )  # fmt: skip
+
+
+def _cause(error: Exception, site: Site | None) -> WorkerCause:
+    if is_timeout(error):
+        return Cause.OVERDUE
+    if isinstance(error, StillEncoding):
+        return Cause.STILL_ENCODING
+    if isinstance(error, KeyExpired):
+        return Cause.KEY_EXPIRED
+    if isinstance(error, ApprovalPending):
+        return Cause.UNAPPROVED
+    if any(isinstance(e, OSError) and e.errno in _NO_ROOM for e in _causes(error)) and machine_fault(error):
+        return Cause.DISK_FULL
+    return Cause.REFUSED if site and is_refusal(error) else Cause.FAILED
 
 
 def is_refusal(error: Exception) -> bool:

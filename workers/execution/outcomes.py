@@ -4,11 +4,11 @@ import json
 
 from quorate.infra.queues.bus import TaskFailed
 from quorate.infra.state_store.stream import Author, Entry, StreamWriter
-from quorate.schemas.errors import ApprovalPending, BlobMissing, GrantRefused, StillEncoding
+from quorate.schemas.errors import ApprovalPending, BlobMissing, GrantRefused, KeyExpired, StillEncoding
 
 LATE: dict[type[Exception] | None, str] = {
     BlobMissing: "an input is no longer stored: ",
-    GrantRefused: "a grant is not valid any more: ",
+    **dict.fromkeys((GrantRefused, KeyExpired), "a grant is not valid any more: "),
     StillEncoding: "",
     ApprovalPending: "",
 }

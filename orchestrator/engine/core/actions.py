@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from quorate.orchestrator.engine.core.facts import Fact
+from quorate.schemas.causes import Reason
 from quorate.schemas.decisions import Decision
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.messages import Manifest, TaskFailure
@@ -50,7 +51,7 @@ class ReportLost(Command):
     """Tell Celery's monitors that the run does without a task of which its worker has said nothing."""
 
     task: OpenTask
-    words: str
+    reason: Reason
 
 
 @dataclass(frozen=True)

@@ -9,26 +9,29 @@ from quorate.orchestrator.engine.core import owners, pauses
 from quorate.orchestrator.engine.core.mode import Objection
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.schemas.advice import Command, Flag, advise
-from quorate.schemas.causes import Cause, classify
+from quorate.schemas.causes import Cause
 from quorate.schemas.errors import CannotResume, QuorumError
 from quorate.schemas.run_records import LedgerEntry
 
 NAMED = 8
 """Most clients that an error message names."""
 
+_OWN_CURE = (Cause.FAILED, Cause.INFRA, Cause.UNAPPROVED)
+"""The message of such a worker's error says more about the cure than any advice on the rounds."""
+
 
 def too_few_updates(state: RunState, group: str) -> QuorumError:
     """Return the error for a round below its floor: what was needed, who was asked, and what became of it."""
     if lacking := sorted(owners.lacking_members(state)):
-        reason = _clause(_commonest_reason(state, lacking))
-        return lacking_member(state, f"no update of {listed(lacking, NAMED)} has counted{reason}")
+        _, reason = _commonest_reason(state, lacking)
+        return lacking_member(state, f"no update of {listed(lacking, NAMED)} has counted{_clause(reason)}")
     spec = owners.round_numbers(state, group)
     progress = owners.progress(state, group)
     ledger = {client: row for client, row in sorted(state.ledger.entries.items()) if state.group_of(client) == group}
     asked = [f"{client} ({_outcomes(row)})" for client, row in ledger.items()]
     more = f" and {len(asked) - NAMED} more" if len(asked) > NAMED else ""
     few = " of too few owners" if progress.clients_needed and progress.accepted >= spec.floor else ""
-    reason = _commonest_reason(state, ledger)
+    cause, reason = _commonest_reason(state, ledger)
     hint = "lower rounds.floor, raise rounds.deadline_s, or see in the ledger which owners are lost"
     needed = max(spec.floor, state.rules.least) if state.rules.experiment.is_protected else spec.floor
     if needed > spec.floor:
@@ -39,7 +42,7 @@ def too_few_updates(state: RunState, group: str) -> QuorumError:
         f"version {state.version + 1} of run {state.rules.run} got {progress.accepted} updates{few}, at least "
         f"{needed} are needed, and asking {spec.retries} times more did not help; "
         f"asked so far: {', '.join(asked[:NAMED]) or 'nobody, because none was present'}{more}{_clause(reason)}",
-        hint="" if classify(Cause, reason) is Cause.WITH_ADVICE else hint,
+        hint="" if cause in _OWN_CURE else hint,
     )
 
 
@@ -71,7 +74,7 @@ def lacking_member(state: RunState, cause: str) -> QuorumError:
     reason = owners.demand(state).reason
     names = " and ".join(mode.name for mode in state.rules.modes if mode.demand(state).members)
     rule = state.rules.policy.explain(reason) if reason else f"the mode {names} needs certain owners in every version"
-    return QuorumError(f"run {state.rules.run}: {rule}, but {cause}", hint=_last_model(state))
+    return QuorumError(f"{rule}, but {cause}", hint=_last_model(state))
 
 
 def objected_to(state: RunState, objection: Objection) -> QuorumError:
@@ -79,7 +82,7 @@ def objected_to(state: RunState, objection: Objection) -> QuorumError:
     run = state.rules.run
     lacking = pauses.with_excuses(state, objection.awaited, state.refusals(), -inf)
     without = f" without {listed(lacking, NAMED)}" if lacking else ""
-    message = f"run {run}: it has made no sum{without}, because {objection.because}"
+    message = f"the run has made no sum{without}, because {objection.because}"
     if not objection.unagreed:
         return QuorumError(message, hint="no agreement overrides that; ask the owner")
     command = Command("submit", Flag("resume", run), Flag("agree", sorted(objection.unagreed)))
@@ -90,7 +93,7 @@ def refused_by_too_many(state: RunState, willing: int, floor: int) -> QuorumErro
     """Return the error for a run whose remaining owners cannot reach the floor."""
     site, reason = list(state.refusals().items())[-1]
     others = f"{willing} other owners cannot reach rounds.floor {floor}"
-    return QuorumError(f"run {state.rules.run}: the {others}, and {site} cannot take part: {reason}")
+    return QuorumError(f"the {others}, and {site} cannot take part: {reason}")
 
 
 def failed_new_start(state: RunState, cause: str) -> QuorumError:
@@ -98,7 +101,7 @@ def failed_new_start(state: RunState, cause: str) -> QuorumError:
     run = state.rules.run
     early = state.first_version - 1
     hint = f"its early model is {run}@{early}" if early else ""
-    return QuorumError(f"run {run}: its new start has made no version, because {cause}", hint=hint)
+    return QuorumError(f"the run's new start has made no version, because {cause}", hint=hint)
 
 
 def cannot_resume(state: RunState, cause: str) -> CannotResume:
@@ -111,21 +114,21 @@ def cannot_resume(state: RunState, cause: str) -> CannotResume:
 def without_model(state: RunState, cause: str) -> QuorumError:
     """Return the error for a run that a removal ends before its first version."""
     hint = "`quorate site invite` lets it back in; to do without it, submit a new run"
-    return QuorumError(f"run {state.rules.run}: it has trained no version, and {cause}", hint=hint)
+    return QuorumError(f"the run has trained no version, and {cause}", hint=hint)
 
 
-def _commonest_reason(state: RunState, clients: Collection[str]) -> str:
-    """Why these clients have no accepted update since the last version; empty if nothing is known.
+def _commonest_reason(state: RunState, clients: Collection[str]) -> tuple[str, str]:
+    """Why these clients have no update since the last version, as a code and in words; empty if unknown.
 
     Tasks that were sent again count too: if no worker can do a task, each says so once, and then it just expires.
     """
     problems = (problem for problem in state.problems if problem.client is None or problem.client in clients)
-    reasons = Counter[str](problem.facts["reason"] for problem in problems)
-    return reasons.most_common(1)[0][0][:300] if reasons else ""
+    reasons = Counter((problem.facts["cause"], problem.facts["reason"]) for problem in problems)
+    return max(reasons, key=reasons.__getitem__, default=("", ""))
 
 
 def _clause(reason: str) -> str:
-    return f"; the reason most often given: {reason}" if reason else ""
+    return f"; the reason most often given: {reason[:300]}" if reason else ""
 
 
 def _outcomes(row: LedgerEntry) -> str:

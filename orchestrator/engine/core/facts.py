@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from quorate.schemas.activity import Activity
-from quorate.schemas.causes import Cause
+from quorate.schemas.causes import Reason
 from quorate.schemas.decisions import Closed
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef, ClientResult, Description, Manifest, Rejected, TaskFailure
@@ -110,8 +110,7 @@ class Setback(Fact):
     """An attempt at a task has come to nothing, but another may succeed. is_pending: its site asks for time."""
 
     task_id: str
-    cause: Cause
-    words: str
+    reason: Reason
     at: float
     is_pending: bool = False
 
@@ -264,7 +263,7 @@ class ResultLost(Fact):
 
     task: OpenTask
     client: str
-    words: str
+    reason: Reason
     at: float
 
 

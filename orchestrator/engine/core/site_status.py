@@ -184,6 +184,6 @@ def joins_by(state: RunState, site: str) -> float:
 def _is_stuck(state: RunState, task: OpenTask) -> bool:
     """Whether a late site cannot do its task. One whose worker is gone counts as offline instead."""
     notes = state.notes(task)
-    if notes.cause is Cause.STILL_ENCODING:
+    if notes.cause == Cause.STILL_ENCODING:
         return not may_keep_encoding(state, task, notes.cause)
     return notes.cause not in (None, Cause.WORKER_GONE) and notes.spare_attempts <= 0

@@ -19,7 +19,7 @@ from quorate.orchestrator.engine.core.ledger import Ledger
 from quorate.orchestrator.engine.core.rules import Rules
 from quorate.orchestrator.engine.core.site import Signs, Site, Status, StatusName
 from quorate.schemas.activity import Activity
-from quorate.schemas.causes import Cause, Reason, Stop
+from quorate.schemas.causes import Reason, Stop
 from quorate.schemas.messages import ALL, VISITORS, BlobRef, Description, Manifest, TaskFailure
 from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import (
@@ -71,7 +71,7 @@ class Pause:
 class TaskNotes:
     """What this loop has learned of an open task. No commit stores it."""
 
-    excuse: Setback | None = None  # why it was postponed
+    excuse: Reason | None = None  # why it was postponed
     spare_attempts: int = 0  # how often it may still fail after that
     activity: Activity | None = None  # what its worker has last said that it does
     advanced_at: float = -inf  # when that has last changed
@@ -80,9 +80,9 @@ class TaskNotes:
     renewed: frozenset[int] = frozenset()  # those that were made for expired keys
 
     @property
-    def cause(self) -> Cause | None:
+    def cause(self) -> str | None:
         """Why the task was postponed; None if it was not."""
-        return self.excuse.cause if self.excuse else None
+        return self.excuse.code if self.excuse else None
 
 
 _UNKNOWN_SITE = Site()

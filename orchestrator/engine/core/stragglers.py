@@ -186,9 +186,9 @@ def slow_sites(state: RunState) -> set[str]:
     return {site for site in sites if site}
 
 
-def may_keep_encoding(state: RunState, task: OpenTask, cause: Cause) -> bool:
+def may_keep_encoding(state: RunState, task: OpenTask, cause: str) -> bool:
     """Whether a site that cannot do a task for this cause gets more time."""
-    is_encoding = cause is Cause.STILL_ENCODING and task.attempt < MAX_ENCODING_ATTEMPTS
+    is_encoding = cause == Cause.STILL_ENCODING and task.attempt < MAX_ENCODING_ATTEMPTS
     return state.spec.waits_for_slow_sites and is_encoding
 
 

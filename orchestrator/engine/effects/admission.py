@@ -25,6 +25,7 @@ from quorate.orchestrator.engine.effects.update_checks import (
 )
 from quorate.orchestrator.experiment.preflight import unreadable_hint
 from quorate.orchestrator.storage import keys
+from quorate.schemas.causes import Cause
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.messages import ClientResult, Manifest, Rejected
 from quorate.schemas.run_records import Accepted, OpenTask
@@ -119,9 +120,9 @@ class Admission:
     def _check_result(self, task: OpenTask, client: str, result: ClientResult | None, at: float) -> Fact | None:
         """The result of a client that was not asked can only be rejected."""
         if result is None:
-            return facts.ResultLost(task, client, "no result in the manifest", at)
+            return facts.ResultLost(task, client, Cause.NO_RESULT.reason(), at)
         if result.failed and client in task.clients:
-            return facts.ResultLost(task, client, result.failed, at)
+            return facts.ResultLost(task, client, Cause.FAILED.reason(result.failed), at)
         if task.kind == "train":
             return self._check_update(task, result, at)
         return self._check_scores(task, result, at) if client in task.clients else None
@@ -137,7 +138,7 @@ class Admission:
             )
         )
         if problem:
-            return facts.ResultLost(task, result.client, problem, at)
+            return facts.ResultLost(task, result.client, Cause.UNUSABLE_SCORES.reason(problem), at)
         return facts.Scored(task, result, scores_in(result), at)
 
     def _check_update(self, task: OpenTask, result: ClientResult, at: float) -> Fact:
@@ -193,7 +194,7 @@ class Admission:
         later costs only the updates of its client.
         """
         if task.base == 0 and task.site is None:
-            raise RunFailed(f"run {self.context.run}: {client}: {reason}", hint=unreadable_hint(self.plan.experiment))
+            raise RunFailed(f"{client}: {reason}", hint=unreadable_hint(self.plan.experiment))
 
 
 def scores_in(result: ClientResult) -> dict[str, object]:

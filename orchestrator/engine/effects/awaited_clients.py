@@ -185,7 +185,7 @@ def _given_up_at(state: RunState, tasks: Iterable[OpenTask]) -> float:
         status = state.status(task.site)
         if status.is_offline:
             limits.append(status.until)
-        elif state.notes(task).cause is Cause.STILL_ENCODING:
+        elif state.notes(task).cause == Cause.STILL_ENCODING:
             return inf
         else:
             limits.append(state.expires_at(task))
@@ -234,7 +234,7 @@ def _work_by_site(state: RunState) -> dict[str, str]:
     joining = {site for site, task in online if task.kind == "describe" and (task.sent or task.attempt == 1)}
     work = dict.fromkeys(joining - causes.keys(), "encoding or about to encode")
     work |= {site: USUAL_WORK[task.kind] for site, task in online if task.started_at is not None}
-    work |= {site: "encoding images" for site, cause in causes.items() if cause is Cause.STILL_ENCODING}
+    work |= {site: "encoding images" for site, cause in causes.items() if cause == Cause.STILL_ENCODING}
     return work | {site: said for site, task in online if (said := _in_words(state.activity_of(task)))}
 
 

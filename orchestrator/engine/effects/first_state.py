@@ -12,7 +12,7 @@ from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, RunFail
 from quorate.schemas.messages import ALL, BlobRef
 
 
-def read_first_state(blobs: BlobStore, run: str, blob: BlobRef, most_bytes: int) -> tuple[State, Sequence[str]]:
+def read_first_state(blobs: BlobStore, blob: BlobRef, most_bytes: int) -> tuple[State, Sequence[str]]:
     """The state, and the worker's warnings. Raises RunFailed."""
     try:
         if blob.size > most_bytes:
@@ -22,12 +22,12 @@ def read_first_state(blobs: BlobStore, run: str, blob: BlobRef, most_bytes: int)
         assignment = read_assignment(data)
         warnings = read_warnings(data)
     except (CodecError, BlobMissing, BlobCorrupt) as e:
-        raise RunFailed(f"run {run}: version 0 is unreadable: {e}") from None
+        raise RunFailed(f"version 0 is unreadable: {e}") from None
     if invalid := sorted(k for k, t in tensors.items() if t.dtype != torch.float32 or not is_finite(t)):
-        raise RunFailed(f"run {run}: version 0 holds numbers that are not finite float32 in {invalid[0]}")
+        raise RunFailed(f"version 0 holds numbers that are not finite float32 in {invalid[0]}")
     groups = _by_group(tensors)
     if nowhere := sorted(set(assignment.values()) - set(groups)):
-        raise RunFailed(f"run {run}: version 0 assigns owners to {nowhere[0]!r}, which is not one of its variants")
+        raise RunFailed(f"version 0 assigns owners to {nowhere[0]!r}, which is not one of its variants")
     return State(tensors=groups, assignment=assignment), warnings
 
 

@@ -37,17 +37,17 @@ MOST_NAMED = 8
 
 
 @contextmanager
-def failing_the_run(context: Context) -> Iterator[None]:
+def failing_the_run() -> Iterator[None]:
     """In this block, a mistake in the experiment raises RunFailed, so that the run records it."""
     try:
         yield
     except ConfigError as e:
-        raise RunFailed(f"run {context.run}: {e.message}", hint=e.hint) from None
+        raise RunFailed(e.message, hint=e.hint) from None
 
 
 def earlier_run(context: Context) -> EarlierRun | None:
     """Return the run that the experiment starts from."""
-    with failing_the_run(context):
+    with failing_the_run():
         return starting_model.earlier_run(context.plan.experiment)
 
 
@@ -57,7 +57,7 @@ def earlier_run(context: Context) -> EarlierRun | None:
 def drops_folds(context: Context, checked: CheckedDescriptions) -> bool:
     """Return whether the run must do without `use_all_labels`, because the sites' data do not suit it. Records why."""
     experiment = context.plan.experiment
-    with failing_the_run(context):
+    with failing_the_run():
         classes = len(starting_model.classes_of(experiment, classes_of(checked.fitting)))
     owners = [split for site in checked.fitting for split in (site.clients | site.held_out).values()]
     if reason := fold_rules.against_auto(experiment, owners, classes, earlier_run(context)):
@@ -73,8 +73,8 @@ def agree(context: Context, descriptions: tuple[Description, ...]) -> Setting:
     fingerprints = sorted({site.fingerprint for site in descriptions})
     if len(fingerprints) > 1:
         hint = "same weights, architecture and preprocessing are needed everywhere"
-        raise RunFailed(f"run {context.run}: the workers hold {len(fingerprints)} different backbones", hint=hint)
-    with failing_the_run(context):
+        raise RunFailed(f"the workers hold {len(fingerprints)} different backbones", hint=hint)
+    with failing_the_run():
         classes, left_out = _common_classes(context, descriptions)
     return Setting(
         experiment=plan.sealed_experiment,
@@ -100,7 +100,7 @@ def _common_classes(context: Context, descriptions: tuple[Description, ...]) -> 
     classes = tuple(name for name in offered if name not in unknown_names(left_out, [*known, *renamed.values()]))
     if len(classes) < least:
         holders = "sites" if experiment.sites else "data"
-        raise RunFailed(f"run {context.run}: the {holders} have {len(classes)} class, at least {least} are needed")
+        raise RunFailed(f"the {holders} have {len(classes)} class, at least {least} are needed")
     return classes, left_out
 
 
@@ -131,7 +131,7 @@ def record_described(
 def read_model(context: Context, blob: BlobRef) -> State:
     """Return version 0 as a worker has made it: the tensors of each group, and its clients. Raises RunFailed."""
     plan = context.plan
-    model, warnings = read_first_state(context.runtime.blobs, context.run, blob, LARGEST_STATE)
+    model, warnings = read_first_state(context.runtime.blobs, blob, LARGEST_STATE)
     for warning in (*warnings[:MOST_WARNINGS], *plan.warnings, *privacy_warnings(plan)):
         context.warn(for_caller(warning)[:1000])  # for `train`, the report names items instead of files
     _check_clients(context, model.assignment)
@@ -147,7 +147,7 @@ def _check_clients(context: Context, assignment: Mapping[str, str]) -> None:
     reason = f"the method's parameters name the owner {unknown[0]}, which nobody has"
     if not start_of(state).absent:
         more = ", ..." if len(clients) > MOST_NAMED else ""
-        raise RunFailed(f"run {context.run}: {reason}", hint=f"there are {', '.join(clients[:MOST_NAMED])}{more}")
+        raise RunFailed(reason, hint=f"there are {', '.join(clients[:MOST_NAMED])}{more}")
     context.warn(reason)
 
 
@@ -156,7 +156,7 @@ def start_from(context: Context, model: State, agreed: Setting) -> tuple[State, 
     if agreed.experiment.start_from is None:
         return model, {}
     continuation = Continuation(model, agreed, context.plan.method, context.state.descriptions, context.commits)
-    with failing_the_run(context):
+    with failing_the_run():
         continued = continuation.state()
         continuation.record(context.journal, context.clock)
         return continued, continuation.put_earlier_models()
@@ -169,7 +169,7 @@ def prepare_sums(context: Context, model: State) -> State:
     key_holder = context.runtime.key_holder
     model = replace(model, server=model.server | running_sum.first_tensors(plan, descriptions))
     model = with_width(plan, model)
-    with failing_the_run(context):  # the key holder may not take updates of this size
+    with failing_the_run():  # the key holder may not take updates of this size
         if text := checked_estimate(plan, model, descriptions, key_holder):
             context.note(text)
     return model

@@ -20,7 +20,7 @@ from quorate.orchestrator.engine.effects.senders import why_foreign, with_own_we
 from quorate.orchestrator.engine.effects.unwanted_tasks import is_too_late
 from quorate.orchestrator.storage.lease import RENEW_EVERY_S
 from quorate.orchestrator.storage.outages import rule_out_outage
-from quorate.schemas.causes import Cause, classify
+from quorate.schemas.causes import Cause, Reason
 from quorate.schemas.decisions import Closed, Decision, Started, read_entry
 from quorate.schemas.errors import Cancelled
 from quorate.schemas.messages import Manifest, TaskFailure
@@ -101,19 +101,19 @@ class Inbox:
     def _content(self, entry: Entry) -> Manifest | TaskFailure | Decision | None:
         """What an entry says. One that is refused, unreadable or of the wrong site is recorded as ignored."""
         if entry.author == REFUSED:
-            self._ignore(entry.at, entry.body)
+            self._ignore(entry.at, Cause.UNSIGNED.reason(entry.body))
             return None
         try:
             content = read_entry(entry.author, entry.body)
         except ValidationError as e:
-            self._ignore(entry.at, f"unreadable {entry.author}: {e.errors()[0]['msg']}")
+            self._ignore(entry.at, Cause.UNREADABLE.reason(f"unreadable {entry.author}: {e.errors()[0]['msg']}"))
             return None
         if reason := why_foreign(entry, content, self.state, self.state.descriptions):
-            self._ignore(entry.at, reason)
+            self._ignore(entry.at, Cause.WRONG_SENDER.reason(reason))
             return None
         return content
 
-    def _ignore(self, at: float, reason: str) -> None:
+    def _ignore(self, at: float, reason: Reason) -> None:
         self.context.journal.record_ignored(at, self.state.version, reason)
 
     def _take_manifest(self, manifest: Manifest, at: float) -> Iterator[Action]:
@@ -136,16 +136,16 @@ class Inbox:
     def _setback(self, task: OpenTask, failure: TaskFailure, at: float) -> facts.Setback | None:
         """None if the worker says that the task cannot be done at all."""
         if failure.wire != WIRE:  # it was sent before this coordinator was upgraded
-            return facts.Setback(task.task_id, Cause.OTHER, f"it was sent with protocol {failure.wire}", at)
+            return facts.Setback(task.task_id, Cause.OTHER_PROTOCOL.reason(failure.wire), at)
         is_reconsidered = failure.refused and any(mode.asks_again(self.state, task) for mode in self.state.rules.modes)
         if task.site and (failure.pending or is_reconsidered):
-            return facts.Setback(task.task_id, classify(Cause, failure.message), failure.message, at, is_pending=True)
+            return facts.Setback(task.task_id, failure.reason, at, is_pending=True)
         if has_outlived_keys(self.context.runtime.blobs, failure):
-            return facts.Setback(task.task_id, Cause.KEYS_RENEWED, Cause.KEYS_RENEWED.words(), at)
+            return facts.Setback(task.task_id, Cause.KEYS_RENEWED.reason(), at)
         if failure.code == "client":
             return None
         words = failure.message if self.state.start else f"{failure.code}: {failure.message}"
-        return facts.Setback(task.task_id, Cause.OTHER, words, at)
+        return facts.Setback(task.task_id, Cause(failure.code).reason(words), at)
 
     def _take_decision(self, decision: Decision, at: float) -> Iterator[Action]:
         """A decision of the last loop counts unless the commit contains it already, or it no longer fits."""
@@ -154,7 +154,7 @@ class Inbox:
         counted = decision.counted if isinstance(decision, Closed) else ()
         yield Admit(at, frozenset(task_id for task_id, _ in counted))
         if reason := replay.why_invalid(decision, self.state):
-            self._ignore(at, reason)
+            self._ignore(at, Cause.INVALID_DECISION.reason(reason))
         elif not replay.has_joined_before(decision, self.state):
             yield decision.model_copy(update={"at": at})
 
@@ -173,7 +173,7 @@ class Inbox:
                 yield facts.Withdrawn(task.task_id)
             elif task.task_id in self.state.open:
                 lost_tasks.report_missing(context.runtime, context.run, task, cause)
-                yield facts.Setback(task.task_id, cause, cause.words(), self.clock.now())
+                yield facts.Setback(task.task_id, cause.reason(), self.clock.now())
 
     def _wake_at(self, now: float) -> float:
         """When the time alone makes something due: the lease, a status, a held answer, or a postponed task."""

@@ -11,6 +11,7 @@ from quorate.learning.privacy.wide import has_wide_numbers
 from quorate.orchestrator.engine.core import owners
 from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.schemas.causes import Cause
 from quorate.schemas.privacy import WIDTH
 
 
@@ -44,4 +45,4 @@ def warn_of_unheard(context: Context, at: float) -> None:
             f"no update of {listed(missing, 1)} was counted, so the model has not learned from their images (raise "
             "rounds.in_flight and rounds.quorum)"
         )
-        context.warn(reason, at)
+        context.journal.record("warned", at, state.version, **Cause.UNHEARD.reason(reason).facts)

@@ -7,28 +7,28 @@ of its workers holds its claim. The run's own list of offline sites lags by a de
 from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.state import claim_name
 from quorate.orchestrator.engine.core.state import RunState
-from quorate.schemas.causes import Cause, classify
+from quorate.schemas.causes import Cause, Reason
 from quorate.schemas.errors import StoreError
 from quorate.schemas.run_records import OpenTask
 
-OFFLINE = Cause.OFFLINE.words()
-NOT_BEGUN = Cause.NOT_BEGUN.words()
+NOT_BEGUN = Cause.NOT_BEGUN.reason()
 
 
-def report(runtime: Runtime, run: str, task: OpenTask, reason: str) -> None:
+def report(runtime: Runtime, run: str, task: OpenTask, reason: Reason) -> None:
     """Report a task with the run's reason, but let the claim decide whether its site is offline."""
     if _is_offline(runtime, task):
-        runtime.report_lost(run, task, OFFLINE)
-    else:
-        runtime.report_lost(run, task, NOT_BEGUN if classify(Cause, reason) is Cause.OFFLINE else reason)
+        reason = Cause.OFFLINE.reason()
+    elif reason.code == Cause.OFFLINE:
+        reason = NOT_BEGUN
+    runtime.report_lost(run, task, reason.words)
 
 
 def report_outdated(runtime: Runtime, run: str, state: RunState, task: OpenTask) -> None:
     """Report a task whose update would no longer count."""
     if task.group not in state.rounds or state.lag(task) <= state.spec.max_staleness:
-        report(runtime, run, task, "its owners have moved to another variant")
+        report(runtime, run, task, Cause.MOVED.reason("its owners have moved to another variant"))
     else:
-        report(runtime, run, task, NOT_BEGUN if task.started_at is None else Cause.TOO_STALE.words())
+        report(runtime, run, task, NOT_BEGUN if task.started_at is None else Cause.TOO_STALE.reason())
 
 
 def report_missing(runtime: Runtime, run: str, task: OpenTask, cause: Cause) -> None:
@@ -36,7 +36,7 @@ def report_missing(runtime: Runtime, run: str, task: OpenTask, cause: Cause) -> 
     if cause is Cause.WORKER_GONE:
         runtime.report_lost(run, task, cause.words())
     else:
-        report(runtime, run, task, NOT_BEGUN if runtime.bus.backlog(task.site) else cause.words())
+        report(runtime, run, task, NOT_BEGUN if runtime.bus.backlog(task.site) else cause.reason())
 
 
 def report_at_end(runtime: Runtime, run: str, state: RunState) -> None:

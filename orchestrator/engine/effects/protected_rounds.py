@@ -102,7 +102,7 @@ class ProtectedRounds:
         """Raise RunFailed if the sums need the same members, and no mode sees to that. They would expose an owner."""
         reasons = (mode.demand(self.state).reason for mode in self.state.rules.modes)
         if self.plan.straggler_policy.has_same_members and Reason.JOINT_START not in reasons:
-            message = f"run {self.lease.run}: {Reason.JOINT_START.value}, but engine/modes/same_members.py is missing"
+            message = f"{Reason.JOINT_START.value}, but engine/modes/same_members.py is missing"
             raise RunFailed(message, hint="install Quorate again")
 
     def protection(self, clients: Collection[str] = ()) -> Protection:

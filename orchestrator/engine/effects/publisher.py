@@ -17,7 +17,7 @@ from quorate.orchestrator.storage.cleanup import discard
 from quorate.orchestrator.storage.commits import put_once
 from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.base import digest
-from quorate.schemas.causes import Cause, classify
+from quorate.schemas.causes import Cause
 from quorate.schemas.errors import BusError
 from quorate.schemas.experiment import WEEK_S, Experiment
 from quorate.schemas.exposure import Notice
@@ -52,8 +52,7 @@ def has_outlived_keys(blobs: BlobStore, failure: TaskFailure) -> bool:
 
     Raises BlobUnavailable until there are new keys, so that the run waits for them as in an outage.
     """
-    refusals = (Cause.KEY_EXPIRED, Cause.KEYS_RENEWED)
-    if failure.code == "client" or classify(Cause, failure.message) not in refusals:
+    if failure.code == "client" or failure.cause != Cause.KEY_EXPIRED:
         return False
     if not has_token(blobs.grant(keys.probe(failure.run), "GET", 1)):
         return False

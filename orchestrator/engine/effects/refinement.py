@@ -22,7 +22,7 @@ from quorate.orchestrator.engine.effects.update_checks import form_mismatch, lar
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import put_once
 from quorate.schemas.base import canonical, digest
-from quorate.schemas.causes import Cause, classify
+from quorate.schemas.causes import Cause, Reason
 from quorate.schemas.decisions import Closed, Refined
 from quorate.schemas.errors import AggregationError, BlobCorrupt, BlobMissing, CodecError
 from quorate.schemas.messages import BlobRef, Manifest, Rejected
@@ -83,17 +83,20 @@ class Refinement:
     def check(self, command: CheckRefinement) -> Iterator[Refined]:
         """Yield the decision on a task that is answered or given up."""
         refining = self.state.closing[command.group]
-        model: Tensors | Rejected = Rejected(reason=refining.reason or Cause.GIVEN_UP.words())
-        if refining.output:
-            model = self._read(refining.group, refining.output)
-        refused = ": ".join(filter(None, (model.reason, model.detail))) if isinstance(model, Rejected) else ""
+        refused = self._why_unusable(refining)
         yield Refined(
             version=self.state.version,
             group=refining.group,
             task_id=refining.task_id,
-            model=None if isinstance(model, Rejected) else refining.output,
-            refused=refused[:500],
+            model=None if refused else refining.output,
+            refused=refused.cut_to(500) if refused else None,
         )
+
+    def _why_unusable(self, refining: Refining) -> Reason | None:
+        if not refining.output:
+            return Cause.FAILED.reason(refining.reason) if refining.reason else Cause.GIVEN_UP.reason()
+        model = self._read(refining.group, refining.output)
+        return Reason.of(model.reason, model.reason, model.detail) if isinstance(model, Rejected) else None
 
     def finish(self, decision: Refined, at: float) -> tuple[Closed, State]:
         """Return the closed round and the model to commit. The objects of the task are then no longer needed."""
@@ -107,11 +110,12 @@ class Refinement:
             result = replace(result, tensors={**result.tensors, group: refined})
         outputs = [keys.start(context.run, refining.task_id, attempt) for attempt in range(1, ATTEMPTS + 1)]
         context.garbage.mark([*outputs, refining.merged.key])
-        facts = {"group": group, "model": decision.model is not None, "reason": decision.refused}
+        facts = {"group": group, "model": decision.model is not None, "reason": ""}
+        facts |= decision.refused.facts if decision.refused else {}
         context.journal.record("refined", at, closed.version + 1, **facts)
         if decision.model is None and not self.has_warned:
             self.has_warned = True
-            reason = f"a {self._task_name} has failed: {self._explained(decision.refused)}"
+            reason = f"a {self._task_name} has failed: {self._explained(facts)}"
             context.journal.record("warned", at, closed.version + 1, reason=reason)
         del self.merged[group]
         return closed, result
@@ -121,7 +125,7 @@ class Refinement:
         if not self.has_succeeded and (tasks := self._ended()):
             self.has_succeeded = any(task["model"] for task in tasks)
             if not self.has_succeeded:
-                raise AggregationError(f"every {self._task_name} has failed: {self._explained(tasks[-1]['reason'])}")
+                raise AggregationError(f"every {self._task_name} has failed: {self._explained(tasks[-1])}")
 
     def warn_of_failures(self) -> None:
         """At the end of a run, say how many tasks have failed."""
@@ -140,8 +144,9 @@ class Refinement:
         return "distillation" if self.plan.method.traits.needs_public else "refinement"
 
     @staticmethod
-    def _explained(reason: str) -> str:
-        return NO_WORKER if classify(Cause, reason) is Cause.GIVEN_UP else reason
+    def _explained(refined: dict[str, Any]) -> str:
+        """Why a task has failed, by the facts of its event."""
+        return NO_WORKER if refined.get("cause") == Cause.GIVEN_UP else str(refined["reason"])
 
     def _merge(self, closed: Closed) -> State:
         """The merged models of a closing. They are merged again if another group has made a version meanwhile."""

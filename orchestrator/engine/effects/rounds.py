@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from quorate.learning.method import State
 from quorate.orchestrator.engine.core import actions, facts
 from quorate.orchestrator.engine.core.actions import Action
+from quorate.orchestrator.engine.core.admission import STARTED_ANEW
 from quorate.orchestrator.engine.core.state import Phase
 from quorate.orchestrator.engine.effects import awaited_clients, lost_tasks, unwanted_tasks
 from quorate.orchestrator.engine.effects.admission import Admission
@@ -19,6 +20,7 @@ from quorate.orchestrator.engine.effects.registration import Registration
 from quorate.orchestrator.engine.effects.versions import Versions
 from quorate.orchestrator.storage.notices import send_notices
 from quorate.schemas import decisions
+from quorate.schemas.causes import Reason
 from quorate.schemas.decisions import Closed
 from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import Commit, OpenTask
@@ -58,7 +60,7 @@ class RoundEffects(Effects):
             decisions.Offline: self._look_for_finish_flag,
             decisions.Paused: self._look_for_finish_flag,
             actions.Show: self._show,
-            actions.ReportLost: lambda lost: lost_tasks.report(runtime, context.run, lost.task, lost.words),
+            actions.ReportLost: lambda lost: lost_tasks.report(runtime, context.run, lost.task, lost.reason),
         }
 
     def load(self, commit: Commit, *, invites_again: bool) -> Iterator[Action]:
@@ -136,7 +138,8 @@ class RoundEffects(Effects):
             yield from self.versions.commit(closed, at, refined)
         for task in (task for task in unanswered if task.task_id not in self.state.open):
             if closed.starts_anew:
-                lost_tasks.report(self.context.runtime, self.context.run, task, "the training has started anew")
+                reason = Reason.of(STARTED_ANEW.reason, "the training has started anew")
+                lost_tasks.report(self.context.runtime, self.context.run, task, reason)
             else:
                 lost_tasks.report_outdated(self.context.runtime, self.context.run, self.state, task)
         yield from self._clean_up()

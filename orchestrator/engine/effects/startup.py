@@ -149,16 +149,16 @@ class Startup(Effects):
         plan = self.context.plan
         reasons = [f"{site} cannot take part: {reason}" for site, reason in checked.refused.items()]
         if reason := next(iter([*reasons, *self._given_up()]), ""):
-            raise RunFailed(f"run {self.run}: {reason}")
+            raise RunFailed(reason)
         if self.missing:
             raise self._no_answer()
         if not clients and plan.experiment.evaluate.all_images:
             hint = "add labelled images of new patients at a site and ask again, or ask a site that did not train it"
-            raise RunFailed(f"run {self.run}: no owner has images that the model has not learned from", hint=hint)
+            raise RunFailed("no owner has images that the model has not learned from", hint=hint)
         if not clients:
-            raise RunFailed(f"run {self.run}: no owner has images to train on")
+            raise RunFailed("no owner has images to train on")
         if clients < plan.least and plan.versions:
-            with first_version.failing_the_run(self.context):
+            with first_version.failing_the_run():
                 raise too_few_owners(plan, clients)
 
     def _no_answer(self) -> RunFailed:
@@ -167,7 +167,7 @@ class Startup(Effects):
         hint = "is a worker running, and does it serve that queue?"
         if site_status.gives_up_offline_sites(self.context.plan.experiment):
             hint = "start the site and ask again, or wait longer with --set start_s=SECONDS"
-        return RunFailed(f"run {self.run}: no answer from {silent}: {queues}", hint=hint)
+        return RunFailed(f"no answer from {silent}: {queues}", hint=hint)
 
     def _given_up(self) -> Iterator[str]:
         """Why tasks of this stage have failed in every attempt."""
@@ -181,10 +181,10 @@ class Startup(Effects):
         task = yield from self._ask_for_model(setting)
         answer = self.start.answers.get(task.task_id)
         if isinstance(answer, str):
-            raise RunFailed(f"run {self.run}: init failed at {task.site or 'the pool'}: {answer}")
+            raise RunFailed(f"init failed at {task.site or 'the pool'}: {answer}")
         if answer is None:
             silent = f"no worker made version 0: {self.context.runtime.bus.waiting(task.site)}"
-            raise RunFailed(f"run {self.run}: {next(self._given_up(), silent)}")
+            raise RunFailed(next(self._given_up(), silent))
         return first_version.read_model(self.context, answer.outputs["state"])
 
     def _ask_for_model(self, setting: BlobRef) -> Steps[OpenTask]:

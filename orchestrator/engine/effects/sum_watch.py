@@ -110,7 +110,7 @@ class SumWatch:
         for site in sorted(sites):
             if reasons := self._foreseen(site, members):
                 hint = f"agree on a new run with the owner of {site}"
-                raise RunFailed(f"run {self.commits.run}: {site} has policy.same_members, but {reasons[0]}", hint=hint)
+                raise RunFailed(f"{site} has policy.same_members, but {reasons[0]}", hint=hint)
 
     def _senders(self) -> list[str]:
         return [client for client, e in self.state.ledger.entries.items() if e.accepted or e.late or e.rejected]

@@ -13,13 +13,14 @@ from quorate.infra.object_store.blobs import BlobStore
 from quorate.learning.pipeline import Codec, open_update
 from quorate.learning.training import one_thread
 from quorate.orchestrator.storage import keys, personal_models
+from quorate.schemas.causes import Rejection
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError
 from quorate.schemas.messages import OWN, BlobRef, ClientResult, Description, Rejected, Split
 from quorate.schemas.run_records import OpenTask
 from quorate.schemas.scores.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC
 from quorate.schemas.zero_shot_share import ACCURACIES
 
-REASONS = {BlobMissing: "absent", BlobCorrupt: "corrupt", CodecError: "unreadable"}
+REASONS: dict[type[Exception], Rejection] = {BlobMissing: "absent", BlobCorrupt: "corrupt", CodecError: "unreadable"}
 
 MIN_WEIGHT = 1e-12
 MAX_WEIGHT = 1e12

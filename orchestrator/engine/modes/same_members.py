@@ -129,9 +129,7 @@ class SitesDemand(Mode):
         absent = set(state.rules.sites) - state.joined_sites()
         for site in sorted(absent.intersection(self.demanded_before)):
             cause = action.refusals.get(site, "it has not described its data")
-            message = (
-                f"run {state.rules.run}: {site} had policy.same_members in its last run, and takes no part: {cause}"
-            )
+            message = f"{site} had policy.same_members in its last run, and takes no part: {cause}"
             hint = f"leaving {site} out of `sites` would expose it, so ask its owner first"
             return [Fail(RunFailed(message, hint=hint))]
         return ()

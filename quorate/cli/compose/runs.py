@@ -99,8 +99,9 @@ def submit(file: Path, service: Service, images: Path) -> str:
     for warning in plan.warnings:
         print_warning(warning)
     stored = with_retries(lambda: RunCatalog(environment).names(), environment.patience_s)
+    earlier_jobs = list(spool.jobs())
     job, outcome = submission.submit(spool, plan, None, service, taken=stored)
-    if outcome != "is submitted":
+    if job in earlier_jobs:
         print_note(f"run {job.name} {outcome}")
     elif earlier := submission.finished_before(spool, job):
         cost = " and spends its privacy budget again" if plan.experiment.privacy else ""

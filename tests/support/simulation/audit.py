@@ -48,7 +48,7 @@ class Audit:
             self.reached[f"{event}: {details['reason']}"] += 1
 
     def record_ignored(self, at, version, reason):
-        raise Violation(f"a replay has dropped a decision: {reason}")
+        raise Violation(f"a replay has dropped a decision: {reason.words}")
 
     def note(self, happening):
         self.trace.append((self.clock.now(), happening))
@@ -147,7 +147,7 @@ def _in_short(happening):
         case facts.UpdateRejected():
             details = f"{happening.task.task_id}: {happening.rejection.reason}"
         case facts.Setback():
-            details = f"{happening.task_id}: {happening.words}"
+            details = f"{happening.task_id}: {happening.reason.words}"
         case _:
             details = happening.task.task_id if hasattr(happening, "task") else ""
     return f"{type(happening).__name__} {details}"

@@ -13,6 +13,7 @@ from quorate.schemas.messages import Description, Split
 from tests.support.states import NoSimulation
 
 RUN = "r"
+MODEL = {"backbone": {"name": "tiny"}}
 CLASSES = ("cat", "dog")
 KINDS = ("no modes", "plain", "masked", "same members", "demanded members", "early start", "privacy")
 MASKED = ("masked", "same members", "demanded members")
@@ -111,7 +112,9 @@ def draw(random: Random, scale: int) -> Scenario:
 
 @cache
 def _plugins(method):
-    return load_plan(Experiment.model_validate({"name": RUN, "sites": ["a"], "method": {"name": method}}))
+    return load_plan(
+        Experiment.model_validate({"name": RUN, "sites": ["a"], "model": MODEL, "method": {"name": method}})
+    )
 
 
 @cache
@@ -128,6 +131,7 @@ def _experiment(random, kind, descriptions, scale):
         "name": RUN,
         "seed": random.randrange(100),
         "sites": list(descriptions),
+        "model": MODEL,
         "method": {"name": "logistic" if is_incremental else "fedavg"},
         "rounds": {"versions": scale * random.choice((2, 2, 2, 3)), **_rounds(random, kind, owners, is_incremental)},
         "start_s": random.choice((20, 100, 600)),
@@ -136,8 +140,6 @@ def _experiment(random, kind, descriptions, scale):
     }
     if kind == "privacy":
         values["privacy"] = {"epsilon": 1, "participations": random.randint(1, 3)}
-    if kind == "early start" or random.random() < 0.7:
-        values["defaults"] = "0.38"
     return Experiment.model_validate(values)
 
 

@@ -7,6 +7,7 @@ from quorate.orchestrator.engine.core.apply import records, stages
 from quorate.orchestrator.engine.core.facts import JournalEntry, entry
 from quorate.orchestrator.engine.core.start import Start, described, start_of
 from quorate.orchestrator.engine.core.state import RunState
+from quorate.schemas.causes import Cause
 
 
 def note_sums(state: RunState, read: facts.SumsRead) -> None:
@@ -36,7 +37,7 @@ def object_to(state: RunState, objected: facts.Objected) -> Iterator[JournalEntr
     waiting = pauses.pause_reason(state, objection.awaited, refusals, objected.at)
     reason = f"{waiting if objection.awaited else 'waiting for an agreement'}, because {objection.because}"
     sites = {"sites": sorted(objection.awaited), "unagreed": sorted(objection.unagreed)}
-    yield entry("paused", objected.at, state.version, reason=reason, **sites)
+    yield entry("paused", objected.at, state.version, **Cause.OBJECTION.reason(reason).facts, **sites)
 
 
 def _end(state: RunState, at: float) -> Iterator[JournalEntry]:

@@ -9,6 +9,7 @@ from quorate.orchestrator.engine.core import site_status, start
 from quorate.orchestrator.engine.core.facts import JournalEntry, Setback, entry
 from quorate.orchestrator.engine.core.site import Site, Status
 from quorate.orchestrator.engine.core.state import Pause, Phase, RunState
+from quorate.schemas.causes import Cause, Reason
 from quorate.schemas.decisions import DecisionHeader
 from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import Held, OpenTask
@@ -66,22 +67,22 @@ def finish_task(state: RunState, task: OpenTask) -> None:
         state.ledger.count(task.clients, lost=-1)
 
 
-def expire_task(state: RunState, task: OpenTask, words: str, at: float) -> Iterator[JournalEntry]:
+def expire_task(state: RunState, task: OpenTask, reason: Reason, at: float) -> Iterator[JournalEntry]:
     """Stop waiting for an open task. Its answer still counts if it arrives while it is admissible."""
     remove_task(state, task.task_id)
     state.expired[task.task_id] = task
-    yield from count_as_lost(state, task, task.clients, words, at)
+    yield from count_as_lost(state, task, task.clients, reason, at)
 
 
 def count_as_lost(
-    state: RunState, task: OpenTask, clients: Iterable[str], words: str, at: float
+    state: RunState, task: OpenTask, clients: Iterable[str], reason: Reason, at: float
 ) -> Iterator[JournalEntry]:
     """Note that a task has no result for these clients."""
     for client in clients:
         if task.kind == "train":
             state.ledger.count((client,), lost=1)
         event = "lost" if task.kind == "train" else "unevaluated"
-        yield entry(event, at, state.version, client, task=task.task_id, base=task.base, reason=words)
+        yield entry(event, at, state.version, client, task=task.task_id, base=task.base, **reason.facts)
 
 
 # --- sites
@@ -132,7 +133,7 @@ def begin_pause(
     """Let the tasks of these sites wait for them. A pause that has begun already keeps its start."""
     before = state.pause or Pause(frozenset(), at, at + limit_s)
     set_pause(state, Pause(before.sites.union(sites), before.since, before.since + limit_s))
-    yield entry("paused", at, state.version, sites=sorted(sites), reason=words)
+    yield entry("paused", at, state.version, sites=sorted(sites), **Cause.ABSENT_SITES.reason(words).facts)
 
 
 def set_pause(state: RunState, pause: Pause | None) -> None:

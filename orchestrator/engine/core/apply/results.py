@@ -6,11 +6,9 @@ from quorate.orchestrator.engine.core import admission, facts, short_tasks, stra
 from quorate.orchestrator.engine.core.apply import records, tasks
 from quorate.orchestrator.engine.core.facts import JournalEntry, entry
 from quorate.orchestrator.engine.core.state import RunState
-from quorate.schemas.causes import Cause, classify
+from quorate.schemas.causes import Cause
 from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import Accepted, Held, OpenTask
-
-UNKNOWN = "unknown or too old"
 
 
 def hold(state: RunState, arrived: facts.Arrived) -> Iterator[JournalEntry]:
@@ -25,8 +23,8 @@ def hold(state: RunState, arrived: facts.Arrived) -> Iterator[JournalEntry]:
         yield entry("queried", arrived.at, state.version, task=manifest.task_id, queries=queries)
     task = state.find(manifest)
     if task is None or not admission.is_awaited(state, manifest):
-        reason = "duplicate" if is_duplicate else UNKNOWN
-        yield entry("ignored", arrived.at, state.version, task=manifest.task_id, reason=reason)
+        cause = Cause.DUPLICATE if is_duplicate else Cause.UNKNOWN_TASK
+        yield entry("ignored", arrived.at, state.version, task=manifest.task_id, **cause.reason().facts)
         return
     _note_answer(state, task, manifest, arrived.at)
     due = state.rules.simulation.due(task, arrived.at)
@@ -63,14 +61,14 @@ def fail(state: RunState, failed: facts.Failed) -> Iterator[JournalEntry]:
             yield from records.refuse_site(state, task.site, failed.failure.message, failed.at)
         records.finish_task(state, task)
         for client in task.clients:
-            yield from lose(state, facts.ResultLost(task, client, failed.failure.message, failed.at))
+            yield from lose(state, facts.ResultLost(task, client, failed.failure.reason, failed.at))
 
 
 def release(state: RunState, released: facts.Released) -> Iterator[JournalEntry]:
     """End the task of a manifest that is due."""
     held = state.held.pop(released.task_id)
     if (task := state.find(held.manifest)) is None:
-        yield entry("ignored", held.due, state.version, task=released.task_id, reason=UNKNOWN)
+        yield entry("ignored", held.due, state.version, task=released.task_id, **Cause.UNKNOWN_TASK.reason().facts)
         return
     records.finish_task(state, task)
     yield answered(state, task, held.manifest, held.due)
@@ -135,7 +133,7 @@ def reject(state: RunState, rejected: facts.UpdateRejected) -> list[JournalEntry
     """Record an update that does not count. The ledger knows only clients that were asked."""
     if rejected.client in rejected.task.clients:
         state.ledger.count((rejected.client,), rejected=1)
-    details = _about_update(rejected.task, rejected.size) | rejected.rejection.model_dump()
+    details = _about_update(rejected.task, rejected.size) | rejected.rejection.facts
     return [entry("rejected", rejected.at, state.version, rejected.client, **details)]
 
 
@@ -145,8 +143,8 @@ def _about_update(task: OpenTask, size: int) -> dict[str, object]:
 
 def lose(state: RunState, lost: facts.ResultLost) -> Iterator[JournalEntry]:
     """Record that a client has no result. It counts as failing at once if it has used up its time."""
-    yield from records.count_as_lost(state, lost.task, (lost.client,), lost.words, lost.at)
-    if lost.task.kind == "train" and classify(Cause, lost.words) is Cause.OVERDUE:
+    yield from records.count_as_lost(state, lost.task, (lost.client,), lost.reason, lost.at)
+    if lost.task.kind == "train" and lost.reason.code == Cause.OVERDUE:
         state.ledger.give_up((lost.client,))
 
 

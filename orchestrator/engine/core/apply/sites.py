@@ -9,7 +9,7 @@ from quorate.orchestrator.engine.core.apply import records, stages
 from quorate.orchestrator.engine.core.apply.records import change_signs, set_status, time_of
 from quorate.orchestrator.engine.core.facts import JournalEntry, entry
 from quorate.orchestrator.engine.core.state import Phase, RunState
-from quorate.schemas.causes import Cause, classify
+from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Invited, Joined, Offline, Paused
 from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import OpenTask
@@ -35,7 +35,7 @@ def _trouble_in(answer: Manifest | TaskFailure) -> Trouble | None:
         return None
     if answer.pending and answer.refused:
         return Trouble(kind="approval")
-    return Trouble(kind="disk") if classify(Cause, answer.message) in (Cause.DISK_FULL, Cause.QUOTA_USED) else None
+    return Trouble(kind="disk") if answer.cause == Cause.DISK_FULL else None
 
 
 def note_silence(state: RunState, listened: facts.Listened) -> None:

@@ -63,8 +63,8 @@ def give_up(state: RunState, task: OpenTask) -> None:
     setback = state.undecided[task.task_id]
     assert isinstance(setback, facts.Setback), "the start gives a task up only after a setback"
     start = start_of(state)
-    start.given_up[task.task_id] = setback.words
-    _show_dropout(state, task, setback.words)
+    start.given_up[task.task_id] = setback.reason.words
+    _show_dropout(state, task, setback.reason.words)
 
 
 def _show_dropout(state: RunState, task: OpenTask, words: str) -> None:

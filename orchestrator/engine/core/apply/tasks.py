@@ -8,7 +8,7 @@ from quorate.orchestrator.engine.core.apply import records, stages
 from quorate.orchestrator.engine.core.apply.records import change_notes, change_task, time_of
 from quorate.orchestrator.engine.core.facts import JournalEntry, entry
 from quorate.orchestrator.engine.core.state import ATTEMPTS, Phase, RunState
-from quorate.schemas.causes import Cause, classify
+from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Asked, Expired, Postponed, Resent, Sent, Started
 from quorate.schemas.run_records import Candidate
 
@@ -129,7 +129,7 @@ def begin(state: RunState, task_id: str, at: float) -> None:
     """Note that a worker has begun a task, if it is open."""
     change_task(state, task_id, started_at=at)
     task = state.open.get(task_id)
-    if task and state.notes(task).cause is Cause.WORKER_GONE:
+    if task and state.notes(task).cause == Cause.WORKER_GONE:
         change_notes(state, task, excuse=None)
 
 
@@ -155,9 +155,9 @@ def withdraw(state: RunState, withdrawn: facts.Withdrawn) -> None:
 def note_setback(state: RunState, setback: facts.Setback) -> None:
     """Keep a setback until `decide` has said what becomes of its task."""
     records.await_decision(state, setback.task_id, setback)
-    if setback.cause is Cause.WORKER_GONE:
+    if setback.reason.code == Cause.WORKER_GONE:
         records.change_signs(state, state.open[setback.task_id].site, is_suspect=True)
-    has_failed = setback.cause not in (Cause.WORKER_GONE, Cause.LOST_ON_THE_WAY, Cause.KEYS_RENEWED)
+    has_failed = setback.reason.code not in (Cause.WORKER_GONE, Cause.LOST_ON_THE_WAY, Cause.KEYS_RENEWED)
     if state.start and has_failed and not setback.is_pending:
         state.start.failures.setdefault(setback.task_id, []).append(setback.at)
 
@@ -166,13 +166,13 @@ def resend(state: RunState, resent: Resent) -> Iterator[JournalEntry]:
     """Begin a new attempt of a task. It counts as asked now with new keys, `task_s`, or a wait for its site."""
     at = time_of(resent)
     if not state.start:
-        yield entry("resent", at, state.version, task=resent.task_id, attempt=resent.attempt, reason=resent.reason)
+        yield entry("resent", at, state.version, task=resent.task_id, attempt=resent.attempt, **resent.reason.facts)
     state.undecided.pop(resent.task_id, None)
     if (task := state.open.get(resent.task_id)) is None:
         return
     change_task(state, task.task_id, attempt=resent.attempt, started_at=None, sent=False)
     send_next(state, task.task_id)
-    has_new_keys = classify(Cause, resent.reason) is Cause.KEYS_RENEWED
+    has_new_keys = resent.reason.code == Cause.KEYS_RENEWED
     if has_new_keys:
         change_notes(state, task, renewed=state.notes(task).renewed | {resent.attempt})
         yield entry("warned", at, state.version, reason=OUTLASTED)
@@ -188,12 +188,11 @@ def postpone(state: RunState, postponed: Postponed) -> Iterator[JournalEntry]:
         return
     notes = state.notes(task)
     if not notes.excuse:
-        yield entry("postponed", at, state.version, site=task.site, task=task.task_id, reason=postponed.reason)
+        yield entry("postponed", at, state.version, site=task.site, task=task.task_id, **postponed.reason.facts)
     asked_at = at + postponed.delay_s
     change_task(state, task.task_id, attempt=postponed.attempt, asked_at=asked_at, started_at=None, sent=False)
-    excuse = facts.Setback(task.task_id, classify(Cause, postponed.reason), postponed.reason, at)
-    spare_attempts = ATTEMPTS if excuse.cause is Cause.STILL_ENCODING else notes.spare_attempts - 1
-    change_notes(state, task, excuse=excuse, spare_attempts=spare_attempts)
+    spare_attempts = ATTEMPTS if postponed.reason.code == Cause.STILL_ENCODING else notes.spare_attempts - 1
+    change_notes(state, task, excuse=postponed.reason, spare_attempts=spare_attempts)
 
 
 def expire(state: RunState, expired: Expired) -> Iterator[JournalEntry]:

@@ -10,7 +10,7 @@ from quorate.orchestrator.engine.core.apply.records import time_of
 from quorate.orchestrator.engine.core.facts import JournalEntry, entry
 from quorate.orchestrator.engine.core.round_rule import quorum_at
 from quorate.orchestrator.engine.core.state import RunState
-from quorate.schemas.causes import Cause
+from quorate.schemas.causes import Cause, Reason
 from quorate.schemas.decisions import Closed, Retried, Stopped
 from quorate.schemas.messages import Rejected
 from quorate.schemas.run_records import Accepted, Restart, Validation
@@ -210,7 +210,7 @@ def _regroup(state: RunState, merged: facts.Merged) -> Iterator[JournalEntry]:
 
 def _revoke(state: RunState, update: Accepted, rejection: Rejected, at: float) -> JournalEntry:
     del state.accepted[update.task_id, update.client]
-    return entry("rejected", at, state.version, update.client, **_about(update), **rejection.model_dump())
+    return entry("rejected", at, state.version, update.client, **_about(update), **rejection.facts)
 
 
 def void(state: RunState, voided: facts.Voided) -> Iterator[JournalEntry]:
@@ -223,7 +223,7 @@ def void(state: RunState, voided: facts.Voided) -> Iterator[JournalEntry]:
         yield _revoke(state, update, voided.rejection, voided.at)
     for task in state.tasks_that("train") if voided.ends_tasks else ():
         if any(client in clients for client in task.clients):
-            yield from records.expire_task(state, task, voided.rejection.reason, voided.at)
+            yield from records.expire_task(state, task, Reason.of(voided.rejection.reason), voided.at)
 
 
 def expire_outdated(state: RunState, outdated: facts.Outdated) -> Iterator[JournalEntry]:
@@ -231,10 +231,10 @@ def expire_outdated(state: RunState, outdated: facts.Outdated) -> Iterator[Journ
     for task in state.tasks_that("train"):
         if state.lag(task) > state.spec.max_staleness:
             cause = Cause.TOO_STALE if task.group in state.rounds else Cause.MOVED
-            yield from records.expire_task(state, task, cause.words(), outdated.at)
+            yield from records.expire_task(state, task, cause.reason(), outdated.at)
     for task in state.tasks_that("train"):
         if all(state.has_moved(task, client) for client in task.clients):
-            yield from records.expire_task(state, task, Cause.MOVED.words(), outdated.at)
+            yield from records.expire_task(state, task, Cause.MOVED.reason(), outdated.at)
 
 
 def start_anew(state: RunState, anew: facts.StartedAnew) -> None:

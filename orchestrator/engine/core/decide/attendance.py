@@ -57,7 +57,7 @@ def _give_up_idle_pool(state: RunState, now: float) -> Actions:
 
 def _give_up_scores(state: RunState, unanswered: list[OpenTask], cause: Cause) -> Actions:
     evaluations = (task for task in unanswered if task.kind == "evaluate")
-    return [action for task in evaluations for action in tasks.give_up(state, task, cause.words())]
+    return [action for task in evaluations for action in tasks.give_up(state, task, cause.reason())]
 
 
 def resume(state: RunState, now: float) -> Actions:

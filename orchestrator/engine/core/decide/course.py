@@ -77,7 +77,7 @@ def end_if_outdated(state: RunState) -> Actions:
     reason = Stop.CANNOT_RESUME.reason(state.deleted_behaviour)
     if state.is_first_round:
         return [Fail(errors.cannot_resume(state, reason.words))]
-    return [*_give_up_training(state, Cause.GIVEN_UP.words()), stop(state, reason)]
+    return [*_give_up_training(state, Cause.GIVEN_UP.reason()), stop(state, reason)]
 
 
 def go_on(state: RunState) -> Stopped:
@@ -91,11 +91,11 @@ def _is_in_round(state: RunState) -> bool:
 
 
 def _hold(state: RunState) -> Actions:
-    return [*_give_up_training(state, Cause.RUN_ON_HOLD.words()), stop(state, Stop.ON_HOLD.reason())]
+    return [*_give_up_training(state, Cause.RUN_ON_HOLD.reason()), stop(state, Stop.ON_HOLD.reason())]
 
 
-def _give_up_training(state: RunState, words: str) -> list[Action]:
-    return [action for task in state.tasks_that("train") for action in tasks.give_up(state, task, words)]
+def _give_up_training(state: RunState, reason: Reason) -> list[Action]:
+    return [action for task in state.tasks_that("train") for action in tasks.give_up(state, task, reason)]
 
 
 def _may_finish(state: RunState) -> bool:

@@ -6,7 +6,7 @@ from quorate.orchestrator.engine.core.facts import Setback, Suspected
 from quorate.orchestrator.engine.core.state import ATTEMPTS, RunState
 from quorate.orchestrator.engine.core.stragglers import may_keep_encoding
 from quorate.schemas.base import digest
-from quorate.schemas.causes import Cause
+from quorate.schemas.causes import Cause, Reason
 from quorate.schemas.decisions import Asked, Expired, Paused, Postponed, Resent
 from quorate.schemas.messages import ALL, overdue
 from quorate.schemas.run_records import OpenTask
@@ -46,21 +46,22 @@ def _next_encoding(state: RunState, done: OpenTask, now: float) -> OpenTask:
 
 def _after_setback(state: RunState, task: OpenTask, setback: Setback, now: float) -> Actions:
     """Send the task again at once, pause for its site, postpone it, or give it up."""
-    has_attempts_left = setback.cause is Cause.KEYS_RENEWED or state.attempts_used(task) < ATTEMPTS
+    reason = setback.reason
+    has_attempts_left = reason.code == Cause.KEYS_RENEWED or state.attempts_used(task) < ATTEMPTS
     if has_attempts_left and not setback.is_pending:
-        return [Resent(version=state.version, task_id=task.task_id, attempt=task.attempt + 1, reason=setback.words)]
+        return [Resent(version=state.version, task_id=task.task_id, attempt=task.attempt + 1, reason=reason)]
     if state.start:
         keeps_waiting = _start_keeps_waiting(state, task, setback)
-    elif may_keep_encoding(state, task, setback.cause):
+    elif may_keep_encoding(state, task, reason.code):
         keeps_waiting = True
-    elif task.site and (paused := pause(state, now, {task.site: setback.words[:500]})):
+    elif task.site and (paused := pause(state, now, {task.site: reason.words[:500]})):
         return paused
     else:
         keeps_waiting = task.kind == "describe" or task.site in state.paused_for(now)
     if keeps_waiting:
-        return [postponed(task, state.version, setback.words)]
-    words = setback.words if setback.is_pending else Cause.ALL_ATTEMPTS.words(setback.words, ATTEMPTS)
-    return [Expired(version=state.version, task_id=task.task_id, reason=words)]
+        return [postponed(task, state.version, reason)]
+    last = reason if setback.is_pending else Cause.ALL_ATTEMPTS.reason(reason.words, ATTEMPTS)
+    return [Expired(version=state.version, task_id=task.task_id, reason=last)]
 
 
 def _start_keeps_waiting(state: RunState, task: OpenTask, setback: Setback) -> bool:
@@ -70,11 +71,11 @@ def _start_keeps_waiting(state: RunState, task: OpenTask, setback: Setback) -> b
     return setback.is_pending or (task.site is not None and recent < ATTEMPTS)
 
 
-def postponed(task: OpenTask, version: int, reason: str) -> Postponed:
+def postponed(task: OpenTask, version: int, reason: Reason) -> Postponed:
     """Return the decision to ask a site again after a delay."""
     delay_s = min(pauses.DELAY_S * task.attempt, pauses.LONGEST_DELAY_S)
     attempt = task.attempt + 1
-    return Postponed(version=version, task_id=task.task_id, attempt=attempt, reason=reason[:500], delay_s=delay_s)
+    return Postponed(version=version, task_id=task.task_id, attempt=attempt, reason=reason.cut_to(500), delay_s=delay_s)
 
 
 def pause(state: RunState, now: float, unready: dict[str, str]) -> Actions:
@@ -97,13 +98,13 @@ def expire(state: RunState, now: float) -> Actions:
     return actions
 
 
-def _why_overdue(state: RunState, task: OpenTask) -> str:
+def _why_overdue(state: RunState, task: OpenTask) -> Reason:
     if task.started_at is None:
-        return Cause.NEVER_BEGUN.words(f"{state.spec.queued_s(state.images_of(task)):g}")
-    return overdue(state.time_limit_s(task))
+        return Cause.NEVER_BEGUN.reason(f"{state.spec.queued_s(state.images_of(task)):g}")
+    return Cause.OVERDUE.reason(overdue(state.time_limit_s(task)))
 
 
-def give_up(state: RunState, task: OpenTask, words: str) -> list[Action]:
+def give_up(state: RunState, task: OpenTask, reason: Reason) -> list[Action]:
     """Stop waiting for a task. Monitors are told, unless its worker has answered."""
-    expired = Expired(version=state.version, task_id=task.task_id, reason=words)
-    return [expired] if task.task_id in state.held else [ReportLost(task, words), expired]
+    expired = Expired(version=state.version, task_id=task.task_id, reason=reason)
+    return [expired] if task.task_id in state.held else [ReportLost(task, reason), expired]
