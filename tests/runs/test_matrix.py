@@ -59,6 +59,8 @@ def experiment(images: Path, cell: Cell) -> Experiment:
     rounds = dict(MODES[mode]["rounds"])
     if mode == "k of n" and aggregator in ("krum", "geometric_median"):
         rounds["floor"] = 3
+    if method == "zero_shot":
+        rounds["versions"] = 0
     alone = {"in_flight": 1, "quorum": 1, "floor": 1} if method == "centralised" else {}
     public = {"name": "folder", "params": {"root": str(images)}} if method in ("perada", "feddf", "fedmd") else None
     if method == "cca":

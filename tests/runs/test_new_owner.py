@@ -77,7 +77,8 @@ def briefly(mini, monkeypatch):
         backbone = {"name": "open_clip", "params": {"model": "mini", "weights": mini, "quick_gelu": False}}
         model = {"backbone": backbone, "inner_blocks": inner_blocks, "zero_shot_for_visitors": share}
         data = {"params": {"root": "images"}, "partition": "by_domain", "hold_out": ["striped"]}
-        values = {"data": data, "model": model, "method": method, "rounds": ONE_ROUND, "evaluate": {"alone": False}}
+        rounds = ONE_ROUND | ({"versions": 0} if method == "zero_shot" else {})
+        values = {"data": data, "model": model, "method": method, "rounds": rounds, "evaluate": {"alone": False}}
         return quorate.run(values, verbose=False)
 
     return one_round

@@ -162,7 +162,7 @@ def test_a_search_with_an_empty_cache_shows_how_far_it_is(linear, monkeypatch, t
 @pytest.mark.slow
 def test_a_model_of_classes_searches_with_its_backbone_and_says_so(table):
     classes = quorate.run(scenes_experiment(table, "multi_label", "logistic", 2) | {"model": model()})
-    zero_shot = quorate.run(scenes_experiment(table, "captions", "zero_shot", 1) | {"model": model(inner_blocks=False)})
+    zero_shot = quorate.run(scenes_experiment(table, "captions", "zero_shot", 0) | {"model": model(inner_blocks=False)})
     found, expected = (search(run.name, "archive", "a boat") for run in (classes, zero_shot))
     assert found.stdout == expected.stdout != "" and "backbone" in found.stderr and "note" not in expected.stderr
 

@@ -98,7 +98,7 @@ def painted(method: str, params: dict[str, Any], **changes: Any) -> dict[str, An
         "data": {**images, "hold_out": ["striped"], "partition": "by_domain"},
         "public": images if method in ("perada", "feddf", "fedmd") else None,
         "method": {"name": method, "params": PARAMS.get(method, {}) | params},
-        "rounds": {"versions": 3, "max_staleness": 0, **everybody},
+        "rounds": {"versions": 0 if method == "zero_shot" else 3, "max_staleness": 0, **everybody},
     } | changes  # fmt: skip
 
 
