@@ -22,6 +22,7 @@ from typing import Any, cast
 
 import click
 import numpy as np
+import psutil
 import torch
 from PIL import Image
 
@@ -189,7 +190,7 @@ def _saved(image: Image.Image, kind: str) -> bytes:
 
 def _memory_mb() -> float:
     """The resident memory of this process."""
-    return int(Path("/proc/self/statm").read_text(encoding="utf-8").split()[1]) * os.sysconf("SC_PAGE_SIZE") / 1e6
+    return psutil.Process().memory_info().rss / 1e6
 
 
 if __name__ == "__main__":

@@ -9,9 +9,9 @@ import signal
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
-from pathlib import Path
 from random import Random
 
+import psutil
 import redis
 
 from quorate.schemas.errors import QuorateError
@@ -217,6 +217,6 @@ def _stopped(pid: int) -> Iterator[None]:
 
 
 def _trains(pid: int) -> bool:
-    with contextlib.suppress(OSError):
-        return b"spawn_main" in Path(f"/proc/{pid}/cmdline").read_bytes()
+    with contextlib.suppress(psutil.NoSuchProcess):
+        return "spawn_main" in " ".join(psutil.Process(pid).cmdline())
     return False

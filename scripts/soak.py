@@ -15,6 +15,7 @@ from itertools import count
 from pathlib import Path
 
 import click
+import psutil
 import redis
 from rich.console import Console
 from rich.table import Table
@@ -143,13 +144,13 @@ def _lasting(server: redis.Redis) -> int:
 
 def _resident_mb(leader: int) -> float:
     """The memory of a process and its descendants."""
-    return sum(_pages(pid) for pid in sessions().get(leader, [])) * 4096 / 2**20
+    return sum(_resident_bytes(pid) for pid in sessions().get(leader, [])) / 2**20
 
 
-def _pages(pid: int) -> int:
+def _resident_bytes(pid: int) -> int:
     try:
-        return int(Path(f"/proc/{pid}/statm").read_text(encoding="utf-8").split()[1])
-    except OSError:
+        return psutil.Process(pid).memory_info().rss
+    except psutil.NoSuchProcess:
         return 0
 
 

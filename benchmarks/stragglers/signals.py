@@ -5,7 +5,8 @@ import signal
 import threading
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
+
+import psutil
 
 from benchmarks.peers.processes import descendants, slay
 from quorate.infra.local.child_process import Child
@@ -14,18 +15,19 @@ PERIOD_S = 0.3
 """A slowed process runs once in this time, which is often enough for its heartbeats."""
 
 
-def processes_of(child: Child) -> dict[int, str]:
+def processes_of(child: Child) -> dict[int, psutil.Process]:
     """As `descendants`; none once it has ended, because another process may have its number then."""
     return descendants(child.process.pid) if child.process.poll() is None else {}
 
 
 def cpu_seconds(pids: Iterable[int]) -> float:
     """What those that still exist have used so far."""
-    ticks = 0
+    seconds = 0.0
     for pid in pids:
-        with suppress(OSError):
-            ticks += sum(map(int, Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[11:13]))
-    return ticks / os.sysconf("SC_CLK_TCK")
+        with suppress(psutil.NoSuchProcess):
+            times = psutil.Process(pid).cpu_times()
+            seconds += times.user + times.system
+    return seconds
 
 
 def send(pids: Iterable[int], number: signal.Signals) -> None:

@@ -149,6 +149,12 @@ def imitate_system() -> None:
     os.environ["ATEN_CPU_CAPABILITY"] = "default"  # no AVX: no int8, and other rounding
 
 
+def spare_psutil() -> None:
+    """It works on a Mac, but here it needs /proc."""
+    with contextlib.suppress(ImportError):  # a Python of another environment
+        importlib.import_module("psutil").PROCFS_PATH = "//proc"  # type: ignore[attr-defined]
+
+
 def start_child(real: Callable[..., int], *arguments: Any) -> int:
     given = os.environb if arguments[5] is None else (line.split(b"=", 1) for line in arguments[5])
     variables = dict(given)
@@ -171,6 +177,7 @@ def reach_children() -> None:
 
 
 if __name__ == "sitecustomize" and sys.platform == "linux":
+    spare_psutil()
     imitate_temporary_folder()
     imitate_files()
     imitate_system()
