@@ -12,11 +12,12 @@ from pathlib import Path
 from typing import Any
 
 import click
-from rich.control import Control
-from rich.segment import ControlType
+from rich.live import Live
+from rich.text import Text
 
 from quorate.infra.formats.yaml_files import read_mapping
-from quorate.infra.terminal.formatting import plain, stderr, wrapped
+from quorate.infra.terminal.formatting import plain, stderr
+from quorate.infra.terminal.status_line import in_notebook
 from quorate.orchestrator.experiment.shipped import shipped_files
 from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import ConfigError
@@ -33,16 +34,13 @@ def print_starting(path: Path | None, overrides: Iterable[str] = (), *, quiet: b
 def starting(path: Path | None, overrides: Iterable[str] = (), *, quiet: bool = False) -> Iterator[None]:
     """As `print_starting`, but a terminal shows the line only while the block runs."""
     console = stderr()
-    if quiet or not console.is_interactive:
+    if quiet or not console.is_interactive or in_notebook():
         print_starting(path, overrides, quiet=quiet)
         yield
         return
-    line = f"starting{_summary({} if path is None else _read(path), overrides)}"
-    click.echo(f"{wrapped(line, console.width - len(' ... '))[0]} ...", err=True, nl=False)
-    try:
+    line = Text(f"starting{_summary({} if path is None else _read(path), overrides)} ...")
+    with Live(line, console=console, transient=True, auto_refresh=False, redirect_stdout=False, redirect_stderr=False):
         yield
-    finally:
-        console.control(Control(ControlType.CARRIAGE_RETURN, (ControlType.ERASE_IN_LINE, 2)))
 
 
 def _read(path: Path) -> dict[str, Any]:
