@@ -19,7 +19,6 @@ from benchmarks import encode, epoch
 from benchmarks.encode import photos, random_weights
 from benchmarks.machine import Where, here
 from benchmarks.markdown import place, table
-from benchmarks.process import DEFAULTS
 from quorate import __version__
 from quorate.compute import device as devices
 from quorate.compute.device import CPU
@@ -144,8 +143,9 @@ def inside_tower(clip: Clip, adapter: str, precision: str) -> Rate:
 
 
 def _training_of(of: Setting, adapter: object, x: torch.Tensor) -> Callable[[], Update]:
-    """A client's training with `fedavg`, on the device of the setting."""
-    method: Method = load("quorate.learning.methods", Choice(name="fedavg", params={"adapter": adapter}))
+    """A client's training with `fedavg`, on the device of the setting. Its steps are plain ones."""
+    params = {"adapter": adapter, "auto_steps": False}
+    method: Method = load("quorate.learning.methods", Choice(name="fedavg", params=params))
     device, nobody = of.texts.device, Examples(x[:0], torch.zeros(0, dtype=torch.int64))
     incoming = on_device(method.init(of).tensors[ALL], device)
     train = Examples(x, torch.arange(len(x)) % CLASSES).to(device)
@@ -155,9 +155,7 @@ def _training_of(of: Setting, adapter: object, x: torch.Tensor) -> Callable[[], 
 
 def _setting(dim: int) -> Setting:
     texts = torch.nn.functional.normalize(torch.randn(CLASSES, dim, generator=generator(0)), dim=1)
-    asked = Experiment.model_validate(
-        {"name": "gpu", "data": {"name": "shapes"}, "method": {"name": "fedavg"}, "defaults": DEFAULTS}
-    )
+    asked = Experiment.model_validate({"name": "gpu", "data": {"name": "shapes"}, "method": {"name": "fedavg"}})
     return Setting(asked, tuple(f"class-{i}" for i in range(CLASSES)), texts, 100.0, dim, "0" * 64)
 
 

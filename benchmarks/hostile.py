@@ -38,11 +38,12 @@ RULES: dict[str, tuple[str, ...]] = {
 }
 OWNERS, HOSTILE = 10, ("client-0", "client-1")
 COMMON = (
-    "defaults=0.4",
     "data.hold_out=[]",
     "simulate=null",
     f"data.partition={{name: iid, params: {{clients: {OWNERS}}}}}",
     "rounds={versions: 10, in_flight: 10, quorum: 10, floor: 10, grace_s: 0, max_staleness: 0}",
+    "rounds.min_updates=0",
+    "rounds.keep_latest=false",
     "codec={name: raw}",
     "evaluate={every: 0, final: true, alone: false, per_class: false}",
 )

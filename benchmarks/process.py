@@ -15,13 +15,11 @@ from quorate.schemas.run_records import Event
 from quorate.workers.execution.worker import Worker
 
 EXPERIMENTS = Path(__file__).parent.parent / "experiments"
-DEFAULTS = "0.3"
-"""The release with whose defaults the published figures on icons and on drawn images were measured."""
 
 
 def read(name: str, *overrides: str) -> Experiment:
-    """An experiment of the project with `path=YAML` changes, and the defaults that it was measured with."""
-    return read_experiment(EXPERIMENTS / f"{name}.yaml", (f"defaults={DEFAULTS}", *overrides))
+    """An experiment of the project with `path=YAML` changes."""
+    return read_experiment(EXPERIMENTS / f"{name}.yaml", overrides)
 
 
 def unseen(event: Event) -> None:

@@ -107,7 +107,6 @@ def experiment(rounds: Mapping[str, Any], seed: int, *, every: int = 1, **points
     return Experiment.model_validate(
         {
             "name": "race",
-            "defaults": process.DEFAULTS,
             "seed": seed,
             "data": {
                 "name": "benchmarks.point_data:Points",

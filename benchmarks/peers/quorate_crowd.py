@@ -61,6 +61,7 @@ class Clients:
             domains=("all",) * len(chosen),
             classes=tuple(f"class {i}" for i in range(CLASSES)),
             clients=tuple(f"client-{i // IMAGES:04}" for i in range(len(chosen))),
+            is_pinned=True,  # or the split would keep the copies of each file together
         )
 
 
@@ -92,10 +93,9 @@ def experiment(rounds: int, together: int = TOGETHER) -> Experiment:
     return Experiment.model_validate(
         {
             "name": "crowd",
-            "defaults": process.DEFAULTS,
             "data": {"name": f"{NAME}:Clients"},
             "model": {"backbone": {"name": f"{NAME}:Pixels"}},
-            "method": {"name": "fedavg"},
+            "method": {"name": "fedavg", "params": {"auto_steps": False}},  # plain SGD, as the other products take
             "rounds": {**everyone, "versions": rounds, "deadline_s": 600, "clients_per_task": together},
             "codec": {"name": "raw"},
             "evaluate": {"every": 0, "final": False},

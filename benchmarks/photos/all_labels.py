@@ -59,7 +59,7 @@ def on_outside_images(images: Path, sets: Sequence[Path], versions: int) -> Figu
             for file in outside:
                 Path("images", file.relative_to(images)).unlink()
             experiment = quorate.init("images", verbose=False)
-            experiment["rounds"] |= {"versions": versions, "tolerance": 0}
+            experiment["rounds"] = {"versions": versions, "tolerance": 0}
             evaluate = {"every": 0} if fold == 0 else LAST_ONLY
             for arm, uses_all in ARMS.items():
                 result = quorate.run(

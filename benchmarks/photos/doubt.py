@@ -1,7 +1,7 @@
 """For docs/reference/measurements.md: calibration, unfamiliar images, membership, and the error rate.
 
 `logistic` chooses its penalty by the quality of its probabilities, so the temperature changed little. With 45 to 70
-certifying images, three of seven sets could not promise an error rate of 5 % (0.9.0, without cross-validation).
+certifying images, three of seven sets could not promise an error rate of 5 % (without cross-validation).
 
 Each test image has the same weight here, whereas docs/photos.md averages over owners. Setting half of the validation
 images aside to certify the rate cost 0.2 points of accuracy on average.

@@ -61,7 +61,7 @@ def visitors(sets: Sequence[Path]) -> Iterator[Cell]:
 
 
 def siglip2(sets: Sequence[Path]) -> Iterator[Cell]:
-    backbone = {"name": SIGLIP2, "params": {"precision": "auto"}}
+    backbone = {"name": SIGLIP2, "params": {"precision": "auto", "reduced_decoding": False}}
     for seed, folder in product(range(CONDITION_SEEDS), (folder for folder in sets if folder.name in SIGLIP2_SETS)):
         changes = {"seed": seed, "model": {"backbone": backbone}, "evaluate": LAST_ONLY}
         yield Cell("logistic", folder.name, read(_proposed(folder), None, changes))
@@ -89,7 +89,8 @@ def _proposed(folder: Path) -> Changes:
     They also share the rounds: all 20, with a quorum of three quarters.
     """
     proposed = quorate.init(folder, verbose=False) | {"use_all_labels": False}
-    proposed["rounds"] = {"versions": 20, **counts_for(proposed["rounds"]["in_flight"], spares_one=False)}
+    owners = read(proposed, None, {}).rounds.in_flight
+    proposed["rounds"] = {"versions": 20, "tolerance": None, "min_updates": 0, **counts_for(owners, spares_one=False)}
     if params := proposed["model"]["backbone"].get("params"):
         params["precision"] = "auto"
     return proposed

@@ -6,7 +6,7 @@ and adapted models are tested only on drawn images. The short run of `lora` has 
 
     --method lora --most 40 --changes '{method: {name: lora, params: {blocks: 2}}, augment: [], rounds: {versions: 6}}'
 
-It also checks that the maps are true of the model (0.37.0, Intel Xeon):
+It also checks that the maps are true of the model (Intel Xeon):
 
 - With a random head, the hottest patch found at most 8 cracks and 6 crosses. A random gate alone leaves `fedclip` near
   zero-shot, and its maps still found 27 and 17. So they show what CLIP already knew as well as what it has learnt.

@@ -14,7 +14,6 @@ from typing import Any
 import click
 import numpy as np
 import yaml
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 
 import quorate
 from benchmarks import markdown
@@ -29,15 +28,14 @@ SUFFIXES = ("", ", as reported", ", rounds", ", confidence gap", ", gap of a run
 @click.command()
 @click.argument("sets", nargs=-1, required=True, type=click.Path(exists=True, resolve_path=True, path_type=Path))
 @click.option("--method", "methods", multiple=True, default=("fedclip", "logistic"), help="May be repeated.")
-@click.option("--defaults", default=NEWEST_DEFAULTS, help="Use the defaults of this release.")
 @click.option("--changes", default="{}", help="Keys of the experiment, in YAML.")
-def main(sets: tuple[Path, ...], methods: tuple[str, ...], defaults: str, changes: str) -> None:
+def main(sets: tuple[Path, ...], methods: tuple[str, ...], changes: str) -> None:
     """Each of SETS has class folders, or a folder of them for each owner. Each fifth of it is left out in turn."""
     logs.set_up_library()
     rows: dict[str, list[float]] = {}
     keys = yaml.safe_load(changes)
     for root in sets:
-        rows[root.name] = [figure for method in methods for figure in measure(root, method, defaults, **keys)]
+        rows[root.name] = [figure for method in methods for figure in measure(root, method, **keys)]
         click.echo(f"{root.name}: {rows[root.name]}", err=True)
     rows["mean"] = [fmean(column) for column in zip(*rows.values(), strict=True)]
     head = [f"{method}{suffix}" for method in methods for suffix in SUFFIXES]
@@ -45,7 +43,7 @@ def main(sets: tuple[Path, ...], methods: tuple[str, ...], defaults: str, change
     click.echo(markdown.table(["set", *head], cells))
 
 
-def measure(root: Path, method: str, defaults: str, **changes: Any) -> tuple[float, ...]:
+def measure(root: Path, method: str, **changes: Any) -> tuple[float, ...]:
     """The owners' mean accuracy on the images that were left out, the reported one, and the rounds of a run.
 
     Then comes the confidence minus the accuracy on these images: over all runs, and without its sign in a single run.
@@ -56,7 +54,7 @@ def measure(root: Path, method: str, defaults: str, **changes: Any) -> tuple[flo
     for fold in range(FOLDS):
         outside = [files[place] for place in order[fold::FOLDS]]
         with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
-            result = _run(root, set(files) - set(outside), method, defaults, seed=fold, **changes)
+            result = _run(root, set(files) - set(outside), method, seed=fold, **changes)
             answers = zip(outside, result.predict(outside), strict=True)
             hits = {file: reading(str(answer)) == reading(file.parent.name) for file, answer in answers}
             for file, is_right in hits.items():
@@ -68,12 +66,12 @@ def measure(root: Path, method: str, defaults: str, **changes: Any) -> tuple[flo
     return 100 * accuracy, 100 * fmean(reported), fmean(rounds), fmean(gaps), fmean(map(abs, gaps))
 
 
-def _run(root: Path, files: set[Path], method: str, defaults: str, **changes: Any) -> quorate.Result:
+def _run(root: Path, files: set[Path], method: str, **changes: Any) -> quorate.Result:
     for file in files:
         copy = Path("images", file.relative_to(root))
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(file, copy)
-    experiment = quorate.init("images", method=method, defaults=defaults, verbose=False) | {"evaluate": LAST_ONLY}
+    experiment = quorate.init("images", method=method, verbose=False) | {"evaluate": LAST_ONLY}
     return quorate.run(experiment, verbose=False, **changes)
 
 

@@ -2,7 +2,7 @@
 
 The form of the maps and the stage of Grad-CAM were chosen on the training images. This scores as many new ones.
 
-On the stamp, `--method lora` had 57 hits of 60 and Grad-CAM 48. With OpenAI's RN50 both had 60 (0.38.0, Intel Xeon):
+On the stamp, `--method lora` had 57 hits of 60 and Grad-CAM 48. With OpenAI's RN50 both had 60 (Intel Xeon):
 
     --task stamp --backbone '{name: open_clip, params: {weights: /path/to/RN50}}'
 """

@@ -2,13 +2,13 @@
 
 docs/reference/measurements.md has the figures of the first, and docs/benchmarks.md those of the second.
 
-Two defaults of `logistic` rest on it (0.16.0). Without the longer steps, ending early cost 0.3 points instead of 0.04;
+Two defaults of `logistic` rest on it. Without the longer steps, ending early cost 0.3 points instead of 0.04;
 their length was chosen on blood-cells, brain-mri, groceries, trashnet and the icons.
 
 On the other five sets, ending early cost nothing on average. The worst single run on the nine sets lost 0.9 points. The
 published run with 140 images had every fifth image of trashnet.
 
-Beside a slow owner, two larger sets were measured with masks, in rounds that did not wait (0.37.0, Intel Xeon). 10,000
+Beside a slow owner, two larger sets were measured with masks, in rounds that did not wait (Intel Xeon). 10,000
 images of `benchmarks.scale.made_up` ended after two of its answers, which cost it 1.4 points. The 41 classes of
 `--pool` converge slowly, so that run went on to five answers, and cost it 0.4.
 """

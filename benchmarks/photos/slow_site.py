@@ -4,7 +4,7 @@ The sites are real workers in one process and virtual time. Each is slow in turn
 images stays outside the runs to test them.
 
 With `--large`, the slow site has 70 % of the images, and keeps whole tasks. In two trials with short ones, `fedclip`
-needed twice as many versions, and lost 0.5 and 3.9 points (0.37.0, Intel Xeon).
+needed twice as many versions, and lost 0.5 and 3.9 points (Intel Xeon).
 """
 
 import shutil

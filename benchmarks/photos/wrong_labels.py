@@ -1,6 +1,6 @@
 """How many labels `quorate review` finds when 5 % of them are changed at random: see docs/reference/measurements.md.
 
-The allowance for rare classes was chosen on blood-cells, trashnet and eurosat (0.13.0). Over eight sets, it lowers the
+The allowance for rare classes was chosen on blood-cells, trashnet and eurosat. Over eight sets, it lowers the
 flagged share of a rare class from 12.9 to 7.0 %. In return, the review flags 88.7 instead of 93.4 % of the images that
 were wrongly given the rare label.
 

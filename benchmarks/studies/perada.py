@@ -43,5 +43,5 @@ STUDY = Study(
     notes="Distillation cannot change a linear head whose clients weigh alike: its target, the mean of the owners' "
     "logits, is what the mean of their heads gives already. No student agreed better with it than the merged model. "
     "With the adapter `gate` it did not help either: 55.5 % held out, and 56.2 % without it (two other seeds, "
-    "`defaults: 0.3`).",
+    "`auto_steps: false`).",
 )

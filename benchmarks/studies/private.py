@@ -5,10 +5,11 @@ from pathlib import Path
 
 from benchmarks import icon_owners, process
 from benchmarks.study import Arm, Study
-from quorate.orchestrator.experiment.loader import read_experiment
 
 BUDGETS = {f"epsilon {epsilon}": (f"privacy.epsilon={epsilon}",) for epsilon in (8, 3, 1)}
 TWELVE = ("data={name: icons, hold_out: [emoji]}", "rounds={versions: 5, in_flight: 12, quorum: 12, floor: 12}")
+PLAIN_ROUNDS = ("rounds.min_updates=0", "rounds.keep_latest=false", "secure_aggregation={running_sum: false}")
+"""So *no noise* has the rounds of the private arms."""
 OVERRIDES: dict[str, tuple[str, ...]] = {
     "zero-shot": ("rounds.versions=0",),
     "no noise": ("privacy=null", "transforms=[{name: clip, params: {norm: 0.2}}]"),
@@ -21,7 +22,7 @@ OVERRIDES: dict[str, tuple[str, ...]] = {
 
 def arm(overrides: tuple[str, ...], seed: int, cache: Path) -> dict[str, float]:
     """Accuracies in percent."""
-    asked = read_experiment(process.EXPERIMENTS / "private.yaml", (*overrides, f"seed={seed}"))
+    asked = process.read("private", *overrides, *PLAIN_ROUNDS, f"seed={seed}")
     report = process.run(asked, cache)[1].report
     return {name: icon_owners.numbers(report)[name] for name in ("own tests", "held out")}
 

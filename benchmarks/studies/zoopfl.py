@@ -47,6 +47,6 @@ STUDY = Study(
     pairs=PAIRS,
     notes="These owners differ in their classes and not in their inputs; `zoopfl_planted` has owners whose inputs "
     "differ. `auto_steps` keeps the output map cautious. Without it, the map gains more here, but does harm where "
-    "owners lack many of their test classes: ten versions of the demo with `defaults: 0.3` took zero-shot's 57.1 % to "
-    "26.5 % (seed 0).",
+    "owners lack many of their test classes: ten versions of the demo with `auto_steps: false` took zero-shot's "
+    "57.1 % to 26.5 % (seed 0).",
 )

@@ -67,7 +67,7 @@ def features(images: Path, precision: str, step: int = 1) -> Table:
 
 
 def _backbone(precision: str) -> dict[str, Any]:
-    return {"name": SIGLIP.name, "params": {**SIGLIP.params, "precision": precision}}
+    return {"name": SIGLIP.name, "params": {**SIGLIP.params, "precision": precision, "reduced_decoding": False}}
 
 
 def _rounding_product(layer: nn.Linear, *_: object) -> _packed.Product:
@@ -94,7 +94,8 @@ def in_folds(images: Path, tables: Mapping[str, Table], foreign: Mapping[str, to
         for file in outside:
             Path("images", file).unlink()
         for arm, rows in (dict(tables) | _mixed(tables)).items():
-            model = {"backbone": _backbone("int8" if arm == "int8" else "fp32"), "inner_blocks": True}
+            backbone = _backbone("int8" if arm == "int8" else "fp32")
+            model = {"backbone": backbone, "inner_blocks": True, "zero_shot_for_visitors": 0}
             result = _trained(experiment | {"seed": shuffle, "model": model}, rows)
             yield from _figures(arm, result, outside, {name: _rows(rows, outside) for name, rows in tables.items()})
             for name, others in foreign.items():

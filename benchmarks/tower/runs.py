@@ -68,8 +68,11 @@ def prediction(clip: Clip, backbone: Choice, images: Path, photo: Path, repetiti
 
 
 def _proposed(images: Path, backbone: Choice) -> dict[str, Any]:
-    changes = {"model": {"backbone": backbone.model_dump(mode="json")}, "use_all_labels": False}
-    return quorate.init(images, verbose=False) | changes
+    """What `init` writes, but with the plain embeddings that the other programs get."""
+    exact = {"reduced_decoding": False} if backbone.name == "open_clip" else {}
+    chosen = {"name": backbone.name, "params": exact | backbone.params}
+    model = {"backbone": chosen, "inner_blocks": False, "zero_shot_for_visitors": 0}
+    return quorate.init(images, verbose=False) | {"model": model, "use_all_labels": False}
 
 
 def _python(*arguments: str) -> None:

@@ -104,7 +104,7 @@ def test_the_maps_of_a_bundled_resnet_find_the_quarter_of_each_label(backbone):
     draw = np.random.default_rng(1)
     scenes = [resnet_maps.shapes(number, resnet_maps.QUARTERS, draw) for number in range(200)]
     table = resnet_maps.save(scenes[:120], Path(f"{backbone}-shapes"))
-    written = quorate.init(table, backbone=backbone, defaults="0.38", verbose=False)
+    written = quorate.init(table, backbone=backbone, verbose=False)
     result = quorate.run(written, evaluate={"alone": False}, verbose=False)
     for label, corner in ("disc", (0, 0)), ("wedge", (1, 1)):
         rows = result.maps([image for image, masks in scenes[120:] if len(masks) == 2], of=label)

@@ -6,7 +6,6 @@ import numpy as np
 import pytest
 import torch
 from PIL import Image
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from torch.nn import functional
 
 from benchmarks.photos.projection import CASES, TROUBLES, Seen, attack, observe
@@ -26,7 +25,6 @@ def experiment(tmp_path, monkeypatch):
             Image.fromarray(draw.integers(0, 256, (8, 8, 3), dtype=np.uint8)).save(file)
     return {
         "name": "toy",
-        "defaults": NEWEST_DEFAULTS,
         "data": {"params": {"root": "images"}, "partition": "by_domain"},
         "model": {"backbone": "small"},
         "method": "logistic",
