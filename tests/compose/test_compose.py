@@ -251,7 +251,7 @@ def test_later_starts_keep_the_secrets(passwords: dict[str, str]) -> None:
 
 @pytest.fixture(scope="module")
 def own_folder(report: dict[str, Any]) -> dict[str, str]:
-    """A second start on the same volumes, with DATA and with the .env of release 0.7. Returns its passwords."""
+    """A second start on the same volumes, with DATA and with passwords in .env. Returns its passwords."""
     chosen = {name: secrets.token_hex(16) for name in SECRETS if name.endswith("_PASSWORD")}
     (CLONE / ".env").write_text("".join(f"{name}={value}\n" for name, value in chosen.items()))
     draw_icons(CLONE / "my icons")

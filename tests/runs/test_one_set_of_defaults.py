@@ -92,9 +92,9 @@ def left_out(model: BaseModel, values: dict) -> set[str]:
 @pytest.mark.parametrize("masks", [None, True])
 def test_the_store_and_the_workers_get_every_key_of_the_resolved_experiment(masks, tmp_path):
     document = {"sites": SITES, "model": BACKBONE, "method": "fedclip", "secure_aggregation": masks}
-    asked = read(document, "r", {"rounds": {"versions": 1}})
+    asked = read(document, "r", {"rounds": {"versions": 2}})
     sites = Federation(tmp_path, painted(tmp_path / "images"))
-    sites.run(asked)
+    sites.stop_at(asked, 1)  # a finished run deletes what it has sent
     blobs = FileBlobs(tmp_path / "blobs")
     stored = json.loads(blobs.read(keys.experiment("r"), limit=100_000))
     assert Experiment.from_stored(stored).model_dump() == asked.model_dump()

@@ -36,7 +36,7 @@ def test_every_method_is_one_word_in_what_init_writes_and_for_the_starter(tmp_pa
 def test_every_aggregator_and_selector_is_one_word(family: str) -> None:
     for name in plugins.names(f"quorate.orchestrator.{family}s"):
         plan(read(PLAIN | {family: name}, None, {}))
-        plan(read("starter", None, {family: name}))
+        plan(read("stragglers", None, {family: name}))
 
 
 @pytest.mark.parametrize("chosen", [{"rounds": {"staleness": "sqrt"}}, {"codec": {"name": "fp16"}}])
