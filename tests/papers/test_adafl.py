@@ -138,7 +138,8 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 CHOICE = {"name": "adafl", "params": {"start": 0.25, "end": 1.0, "stages": 4, "over": 8, "alpha": 0.1}}
-ROUNDS = {**SYNC, "versions": 8, "floor": 1, "max_staleness": 0}
+ROUNDS = {**SYNC, "versions": 8, "floor": 1, "max_staleness": 0, "keep_latest": False, "min_updates": 0}
+"""As in the paper, a version is the mean of its own updates, and only the selector decides who takes part."""
 MODES: dict[str, Any] = {
     "synchronous": {"rounds": ROUNDS},
     "k of n": {

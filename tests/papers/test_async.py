@@ -160,13 +160,12 @@ FEDBUFF = {"versions": 60, "in_flight": 8, "quorum": 4, "floor": 1, "refill": "a
 SLOW = {"latency": {"name": "lognormal", "params": {"sigma": 1.0}}}
 
 
-def _many(root: Path, **changes: Any) -> Experiment:
-    """Twelve clients."""
-    made = experiment(paint(root), **changes)
-    assert made.data is not None
+def _many(root: Path, rounds: dict[str, Any], **changes: Any) -> Experiment:
+    """Twelve clients. As in the papers, a version has only its own updates, and waits for no particular client."""
     clients = {"name": "by_domain", "params": {"clients_per_domain": 6}}
-    data = {**made.data.model_dump(), "partition": clients}
-    return Experiment.model_validate({**made.model_dump(), "data": data, "evaluate": {"every": 0, "final": False}})
+    data = {"params": {"root": str(paint(root))}, "hold_out": ["striped"], "partition": clients}
+    rounds = rounds | {"keep_latest": False, "min_updates": 0}
+    return experiment(root, data=data, rounds=rounds, evaluate={"every": 0, "final": False}, **changes)
 
 
 @pytest.fixture(scope="module")

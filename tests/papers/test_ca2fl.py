@@ -96,7 +96,9 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return paint(tmp_path_factory.mktemp("images"))
 
 
-LATE = {"staleness": "constant"}
+LATE = {"staleness": "constant", "min_updates": 0}
+"""As in the paper, a late update counts in full, and the run waits for no particular client."""
+
 MODES: dict[str, Any] = {
     "synchronous": {"rounds": SYNC},
     "k of n": {

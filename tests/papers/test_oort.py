@@ -254,10 +254,16 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 CHOICE = {"name": "oort", "params": {"window": 2, "most": 2, "prefer": 0.5}}
+PAPER = {"keep_latest": False, "min_updates": 0}
+"""A version is the mean of its own updates, and only the selector decides who takes part."""
+
 MODES: dict[str, Any] = {
-    "synchronous": {"rounds": {**SYNC, "versions": 6, "in_flight": 2, "quorum": 2, "floor": 2}, "simulate": SLOW},
-    "k of n": {"rounds": {**QUORUM, "in_flight": 3}, "simulate": {**SLOW, "dropout": 0.1}},
-    "buffered": {"rounds": {**FEDBUFF, "versions": 8, "in_flight": 2}, "simulate": SLOW},
+    "synchronous": {
+        "rounds": {**SYNC, **PAPER, "versions": 6, "in_flight": 2, "quorum": 2, "floor": 2},
+        "simulate": SLOW,
+    },
+    "k of n": {"rounds": {**QUORUM, **PAPER, "in_flight": 3}, "simulate": {**SLOW, "dropout": 0.1}},
+    "buffered": {"rounds": {**FEDBUFF, **PAPER, "versions": 8, "in_flight": 2}, "simulate": SLOW},
 }
 
 
@@ -276,7 +282,7 @@ def test_a_run_knows_the_seconds_and_the_loss_of_each_client(images: Path, tmp_p
 
 
 def test_who_is_closed_without_is_as_slow_as_it_was_waited_for(images: Path, tmp_path: Path) -> None:
-    rounds = {**SYNC, "versions": 4, "in_flight": 3, "quorum": 1, "floor": 1}
+    rounds = {**SYNC, **PAPER, "versions": 4, "in_flight": 3, "quorum": 1, "floor": 1}
     outcome = run(small(images, selector=CHOICE, rounds=rounds, simulate=SLOW), tmp_path)
     asked = {(e.client, e.version): e.at for e in events(outcome.events, "asked")}
     waited: dict[str, float] = {}

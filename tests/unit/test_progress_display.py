@@ -24,6 +24,7 @@ from quorate.schemas.run_records import Event, LedgerEntry
 from quorate.schemas.scores.benefit import Benefit, Gain
 from tests.support.toys import experiment
 
+SIX = {"in_flight": 8, "quorum": 6}
 DESCRIBED = {
     "clients": {"ann": {"train": 6, "val": 2, "test": 2}, "bob": {"train": 3, "val": 1, "test": 1}},
     "held_out": ["sketch"],
@@ -60,7 +61,7 @@ RUN = [
 
 
 def _watch(console: Console, events: list[Event], versions: int = 4, *, verbose: bool = True) -> ProgressDisplay:
-    with ProgressDisplay(experiment(), "demo", console, versions, verbose=verbose) as shown:
+    with ProgressDisplay(experiment(rounds=SIX), "demo", console, versions, verbose=verbose) as shown:
         for event in events:
             shown.watch(event)
         return shown
@@ -129,7 +130,7 @@ def test_what_comes_from_a_worker_does_not_drive_the_terminal_and_stays_short() 
 
 def test_on_a_terminal_a_panel_shows_versions_quorum_and_accuracy() -> None:
     console = _console(terminal=True)
-    with ProgressDisplay(experiment(), "demo", console, 4) as shown:
+    with ProgressDisplay(experiment(rounds=SIX), "demo", console, 4) as shown:
         for event in RUN[:7]:
             shown.watch(event)
         with console.capture() as panel:
