@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 NARROW_PARAMS = {"hidden": "auto", "track_error": True}
-"""The parameters that only this preset has, with their best values. Workers before 0.31 know neither value."""
+"""The parameters that only this preset has, with their best values."""
 
 HIDDEN_UNITS = "members.0.hidden.bias"
 """A tensor of its model that has one number for each hidden unit."""

@@ -1,7 +1,6 @@
 """How a run withdraws a task that it no longer wants. The coordinator leaves a mark, and the worker looks for it.
 
-Only a mark stops a task. So a task goes on if the loop has crashed or is of an older release, and if Redis is away or
-was emptied.
+Only a mark stops a task. So a task goes on if the loop has crashed, and if Redis is away or was emptied.
 
 An idle site has no task to mark. So each site also has a notice, which gets a line whenever one of its runs begins,
 pauses or ends. A run's last line counts. An invited key holder has such a notice too.
@@ -41,7 +40,7 @@ def state_line(run: str, state: str) -> str:
 
 
 def pause_line(run: str, is_paused: bool) -> str:
-    """A line of a notice that says whether a run has paused. Its hash differs, so older sites do not read it."""
+    """A line of a notice that says whether a run has paused. Its hash differs from that of the run's state."""
     return state_line(f"{run} pause", "paused" if is_paused else "running")
 
 

@@ -22,7 +22,7 @@ from quorate.schemas.errors import SettingsError
 
 FILE = "keyring.json"
 REMOVED = "removed"
-"""The folder with an empty file for each removed site. An older loop could not read a keyring with a new field."""
+"""The folder with an empty file for each removed site."""
 MAX_BYTES = 16 * 2**20
 MAX_GENERATIONS = 4
 Role = Literal["site", "key-holder"]

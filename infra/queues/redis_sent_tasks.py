@@ -152,7 +152,7 @@ class RedisSentTasks(SentTasks):
         return found
 
     def _unqueue(self, unwanted: Sent) -> set[str]:
-        """Remove those that still wait, and return their ids. So workers of earlier releases do not begin them."""
+        """Remove those that still wait, and return their ids."""
         removed = set()
         for site in {task.site for task in unwanted.values()}:
             for message in self._bus.lrange(KEYS + queue(site), 0, -1):

@@ -49,7 +49,7 @@ def announce_terms(url: str, site: str, terms: SiteTerms, key_holder: str = "") 
 
 
 def announced_terms(settings: Settings, sites: Iterable[str]) -> dict[str, SiteTerms]:
-    """The terms of those sites that have announced some. Workers before 0.32 do not."""
+    """The terms of those sites that have announced some."""
     found = {}
     latest = _latest(settings, sites, TERMS)
     present = _key_of_key_holder(settings) if any(fields.get("key_holder") for fields in latest.values()) else ""

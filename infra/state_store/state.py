@@ -45,7 +45,7 @@ def hang_beat(site: str) -> str:
 
 
 def hung_sites(state: "StateStore", sites: Iterable[str]) -> set[str]:
-    """Return those of the sites that say so. Workers before 0.39 never do. Raises StoreError."""
+    """Return those of the sites that say so. Raises StoreError."""
     by_beat = {hang_beat(site): site for site in sites}
     notes = state.notes(HUNG, by_beat) if by_beat else {}
     return {by_beat[beat] for beat, note in notes.items() if note}

@@ -79,7 +79,7 @@ def add(name: str, redis: str | None) -> None:
     click.echo(f"wrote {folder.file_of(name)}\nGive it to the owner of {name} and to nobody else. On their machine:")
     echo(f"  . ./{name}.env && " + Command("worker", Flag("site", name), Flag("data", "site.yaml")))
     if public and public.ca and not redis:
-        click.echo(f"They also need {folder.path / 'gateway/ca.pem'} in QUORATE_CA_FILE (before 0.6: SSL_CERT_FILE).")
+        click.echo(f"They also need {folder.path / 'gateway/ca.pem'} in QUORATE_CA_FILE.")
     _warn_after_runs(ADDING)
 
 

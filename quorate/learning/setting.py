@@ -59,7 +59,7 @@ class Setting:
     features: encodes images with the backbone. backbones: loads another backbone.
     statistics: with `model.inner_blocks`, the length of each vector of statistics that follows the embedding in a
     feature. It is only for methods with the trait of that name.
-    _flags: the model may have an outline of the training images, which all workers of the run can read.
+    _flags: the model may have an outline of the training images.
     left_out_labels: labels of the data that count as unknown everywhere, because masks would not hide their sums.
     penalty_unit: the unit of a method's penalty, unless its parameters name one (see `learning.penalties`).
     is_standardised: the features are those of `model.standardise`, and `dim` and `texts` have their length.

@@ -123,7 +123,7 @@ class SiteNews:
     def _state(self, run: str, notice: RunNotice, before: Told | None) -> str | None:
         """None if the site cannot tell."""
         records = [record for record in (self._trained.get(run), self._last[run]) if record]
-        may_have_finished = notice.state(run) in ("finished", "deleted", "")  # an older coordinator tells nothing
+        may_have_finished = notice.state(run) in ("finished", "deleted", "")  # a notice keeps only the latest runs
         if may_have_finished and has_reached_end(self._private, run, records):
             return "finished"
         if (ending := notice.ending(run)) in ENDINGS:

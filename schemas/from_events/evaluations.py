@@ -119,7 +119,7 @@ class Evaluations:
     sites: all that were asked to take part; none in a site's own copy, which knows nothing of the others.
     refused: the reason of each site that has neither joined nor been invited again since.
     start_differs: why the run cannot be compared with the model of `start_from`; empty if it can.
-    has_other_settings: that model needs its own settings, so older workers cannot score it.
+    has_other_settings: that model needs its own settings, so only its own method can score it.
     earlier_thresholds: those of that model, by label. class_changes: what has become of its classes.
     tests: as in the event `described`. early_start: which versions lack the sites that were not ready.
     variants: those that a round has changed, and the adapters of the owners if these differ.

@@ -12,7 +12,7 @@ from quorate.schemas.names import joined, reading
 MOST_NAMED = 5
 
 AS_TRAINED = "earlier_as_trained"
-"""An input of an evaluation: the learned tensors of the earlier model. Workers before release 0.25 pass it by.
+"""An input of an evaluation: the learned tensors of the earlier model.
 
 Its metadata have EarlierFacts under this name, and EarlierClasses under EARLIER_MODEL.
 """

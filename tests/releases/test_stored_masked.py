@@ -1,4 +1,4 @@
-"""The masked runs that releases 0.37.0 and 0.38.0 stored open whole, and go on with their sites and key holder."""
+"""The masked runs that releases 0.37.0 and 0.38.0 stored open whole, and go on unless they need a deleted sum."""
 
 import json
 
@@ -6,9 +6,14 @@ import pytest
 
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.storage import sum_members
+from quorate.schemas.causes import Stop
 from quorate.schemas.early_model import EarlyModel
+from quorate.schemas.errors import CannotResume
 from quorate.schemas.exposure import Exposure
+from quorate.schemas.migrations import sums
+from quorate.schemas.privacy import SPLIT_NUMBERS
 from tests.support.objectives import command
+from tests.support.small_runs import events
 from tests.support.stored_masked_runs import RUNS, RUNS_OF_0_38, open_masked_run
 
 pytestmark = pytest.mark.slow
@@ -37,9 +42,7 @@ def test_a_masked_run_has_its_report_its_audit_and_its_model(name, tmp_path, mon
     assert_answers(run, run.expected["top"])
 
 
-@pytest.mark.parametrize(
-    "name", ["logistic-all-sites", "logistic-slow-site", "fedavg-short-task", "logistic-rare-class"]
-)
+@pytest.mark.parametrize("name", ["fedavg-short-task", "logistic-rare-class"])
 def test_a_masked_run_ends_as_in_its_release(name, tmp_path, monkeypatch):
     run = open_masked_run(name, tmp_path, monkeypatch)
     report, expected = run.resume().report, run.expected["resumed"]
@@ -53,15 +56,34 @@ def no_more_sums(monkeypatch):
     monkeypatch.setattr(KeyHolder, "sum_masks", lambda *_: pytest.fail("another sum was unmasked"))
 
 
+def assert_ended_for(outcome, behaviour):
+    (finished,) = events(outcome.events, "finished")
+    assert finished.facts["cause"] == Stop.CANNOT_RESUME and behaviour in outcome.report.reason
+    assert any("ended early" in warning and behaviour in warning for warning in outcome.report.warnings)
+
+
+@pytest.mark.usefixtures("no_more_sums")
+@pytest.mark.parametrize("name", ["logistic-all-sites", "logistic-slow-site"])
+def test_a_run_with_split_sums_ends_with_its_last_version_and_keeps_its_warning(name, tmp_path, monkeypatch):
+    run = open_masked_run(name, tmp_path, monkeypatch)
+    outcome = run.resume()
+    assert (outcome.report.status, outcome.report.version) == ("finished", run.expected["version"])
+    assert_ended_for(outcome, sums.SPLIT_SUMS)
+    assert "train" not in {task.kind for task in run.sites.sent}
+    assert all(outcome.report.accuracy.final[site] for site in run.values["sites"])
+    assert SPLIT_NUMBERS in " ".join(command("report", "r").split())
+    assert_answers(run, run.expected["top"])
+
+
 @pytest.mark.usefixtures("no_more_sums")
 @pytest.mark.parametrize("name", ["logistic-early", "fedclip-early"])
 def test_a_run_in_its_early_phase_ends_with_its_early_model(name, tmp_path, monkeypatch):
     run = open_masked_run(name, tmp_path, monkeypatch)
-    report = run.resume().report
+    report = (outcome := run.resume()).report
     assert (report.status, report.version) == ("finished", run.expected["version"])
     assert report.early == EarlyModel(lacks=("south",), uses_half=True, run_goes_on=False)
     assert all(report.accuracy.final[site] for site in ("east", "north", "west"))
-    assert any("ended early" in warning for warning in report.warnings)
+    assert_ended_for(outcome, sums.SECOND_SUM)
 
 
 @pytest.mark.usefixtures("no_more_sums")
@@ -69,7 +91,8 @@ def test_a_run_in_its_early_phase_ends_with_its_early_model(name, tmp_path, monk
 def test_a_run_whose_current_version_is_untrained_stops_and_keeps_what_it_has(name, tmp_path, monkeypatch):
     run = open_masked_run(name, tmp_path, monkeypatch)
     report = run.resume().report
-    assert report.status == "failed" and ("r@3" in report.reason) == (name == "fedclip-anew")
+    assert (report.status, report.code) == ("failed", CannotResume.code)
+    assert ("r@3" in report.reason) == (name == "fedclip-anew")
     assert_answers(run, run.expected["top"])
 
 

@@ -1,4 +1,4 @@
-"""With the newest defaults, a run pauses before a first sum that would newly single out a site."""
+"""A run pauses before a first sum that would newly single out a site."""
 
 import contextlib
 import shutil
@@ -225,18 +225,13 @@ def first_run_of_all(sites):
     return logistic()
 
 
-def older_defaults(sites):
-    sites.run(logistic(), name="first")
-    return logistic(defaults="0.38")
-
-
 def other_images(sites):
     sites.run(logistic(), name="first")
     replace_images(sites, FOUR, 8)
     return logistic()
 
 
-@pytest.mark.parametrize("prepare", [first_run_of_all, older_defaults, pytest.param(other_images, marks=slow)])
+@pytest.mark.parametrize("prepare", [first_run_of_all, pytest.param(other_images, marks=slow)])
 def test_these_runs_go_on_without_a_site_that_refuses(sites, prepare):
     made = prepare(sites)
     sites.troubles = [Trouble("south", "describe", failure=REFUSES)]

@@ -161,7 +161,7 @@ def test_check_and_the_overviews_say_whom_to_upgrade(tmp_path, monkeypatch, wire
     known = [SiteStatus(name, "site", 1, wire=own) for name, own in wires.items()]
     for module in (status, site_checks):
         monkeypatch.setattr(module, "site_statuses", lambda *_: known)
-    for words in (["runs"], ["site", "list"], ["status"]):
+    for words in (["runs"], ["site", "list"]):
         said = command(*words).output
         assert f"to do at {older}: upgrade" in said and said.count("to do") == 1
     findings = Findings(quiet=True)

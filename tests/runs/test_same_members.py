@@ -24,28 +24,26 @@ __all__ = ["images", "sites"]
 ALL, OTHERS = set(FOUR), {"east", "north", "west"}
 DEMANDS = {"policy": {"same_members": True}}
 slow = pytest.mark.slow
-EVERY_DEFAULTS = [*(pytest.param(name, marks=slow) for name in ("0.3", "0.4", "0.29", "0.31", "0.32")), "0.36"]
 
 
-def logistic(defaults="0.36", rounds=None, **changes):
+def logistic(rounds=None, **changes):
     rounds = {"versions": 3, "tolerance": 0, "in_flight": 4, "quorum": 3, "floor": 3} | (rounds or {})
-    return joint(method="logistic", secure_aggregation=True, defaults=defaults, rounds=rounds, **changes)
+    return joint(method="logistic", secure_aggregation=True, rounds=rounds, **changes)
 
 
 def averaging(**changes):
-    return joint(**{"secure_aggregation": True, "defaults": "0.36", "rounds": {"versions": 4}} | changes)
+    return joint(**{"secure_aggregation": True, "rounds": {"versions": 4}} | changes)
 
 
 def members(outcome):
     return [{owner for owner, _ in closed.facts["updates"]} for closed in events(outcome.events, "closed")]
 
 
-@pytest.mark.parametrize("defaults", EVERY_DEFAULTS)
-def test_every_sum_of_logistic_waits_for_a_slow_site(sites, defaults):
+def test_every_sum_of_logistic_waits_for_a_slow_site(sites):
     sites.seconds["south"] = 20.0
-    outcome = sites.run(logistic(defaults))
+    outcome = sites.run(logistic())
     assert members(outcome) == [ALL] * 3 and not outcome.report.exposures
-    made = plan(logistic(defaults))
+    made = plan(logistic())
     assert "waits for the slowest" in about_slow_sites(made.experiment, made.method, made.aggregator, ())
 
 
@@ -58,15 +56,14 @@ def test_a_simulation_waits_for_a_slow_owner_too(images, tmp_path, in_flight):
     assert list(map(len, members(run(made, tmp_path)))) == [4] * 3
 
 
-@pytest.mark.parametrize("defaults", EVERY_DEFAULTS)
-def test_the_others_get_the_current_version_until_a_dead_site_returns(sites, defaults):
+def test_the_others_get_the_current_version_until_a_dead_site_returns(sites):
     sites.troubles, held = [Trouble("south", "train", base=2)], {}
 
     def watch(event):
         if event.event == "online":
             held.update({site: KeptResults(sites.root / site).current("r") for site in OTHERS})
 
-    outcome = sites.run(logistic(defaults), watch=watch)
+    outcome = sites.run(logistic(), watch=watch)
     scored = [event for event in events(outcome.events, "evaluated") if event.version == 2]
     assert held == dict.fromkeys(OTHERS, 2) and max(event.at for event in scored) <= 60
     assert members(outcome) == [ALL] * 3 and events(outcome.events, "closed")[-1].at >= NIGHT_S
@@ -99,12 +96,11 @@ def test_a_run_that_loses_a_member_stops_and_can_be_resumed(sites, failure):
 
 
 @slow
-@pytest.mark.parametrize("defaults", ["0.4", "0.36"])
 @pytest.mark.parametrize("kind", ["describe", "encode", "train"])
 @pytest.mark.parametrize(("off_s", "expected"), [(500.0, ALL), (NIGHT_S, OTHERS)])
-def test_a_site_that_is_still_off_after_start_s_stays_out(sites, defaults, kind, off_s, expected):
+def test_a_site_that_is_still_off_after_start_s_stays_out(sites, kind, off_s, expected):
     sites.troubles, sites.plugins = [Trouble("south", kind, seconds=off_s)], (SLOW_BACKBONE,)
-    outcome = sites.run(made := logistic(defaults, model=SLOW_BACKBONE))
+    outcome = sites.run(made := logistic(model=SLOW_BACKBONE))
     assert members(outcome) == [expected] * 3
     assert 0 <= events(outcome.events, "closed")[0].at - min(off_s, made.start_s) <= made.rounds.deadline_s
 

@@ -1,19 +1,28 @@
 """A run masks wide numbers whole. A stored run that has split them says so, and makes no more such sums."""
 
-import pytest
+from dataclasses import replace
 
+import pytest
+import torch
+
+from quorate.learning.setting import Setting
+from quorate.orchestrator.engine.effects import first_version, protected_rounds
 from quorate.orchestrator.experiment.capacity import too_large_to_unmask
 from quorate.orchestrator.experiment.estimate import Shapes
 from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.storage import kept_versions
 from quorate.reports import ledger_text
 from quorate.reports.timeline import TimelineBuilder
+from quorate.schemas.causes import Stop
 from quorate.schemas.events import StartedEvent
+from quorate.schemas.migrations import sums
 from quorate.schemas.policy import Policy
-from quorate.schemas.privacy import SPLIT_NUMBERS
+from quorate.schemas.privacy import SPLIT_NUMBERS, WIDTH
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.ledger import Ledger
+from tests.support.embedded import Killed
 from tests.support.four_sites import HALFWAY, NARROW, images, joint, sites
 
 __all__ = ["images", "sites"]
@@ -45,6 +54,63 @@ def test_only_sums_of_wide_numbers_have_64_bits_and_none_is_split(sites, monkeyp
     outcome = sites.run(masked(method))
     assert (outcome.report.status, asked) == ("finished", widths)
     assert says_so(sites, outcome) == {False}
+
+
+def store_split_sums(patch):
+    """Versions then look like those of a run that an older party has made split its numbers."""
+
+    def with_32_bits(_, model):
+        return replace(model, server=model.server | {WIDTH: torch.tensor(32.0)})
+
+    for module in (first_version, protected_rounds):
+        patch.setattr(module, "with_width", with_32_bits)
+    patch.setattr(sums, "deleted_behaviour", lambda *_, **__: "")
+
+
+def store_repeated_constants(patch):
+    patch.setattr(Plan, "constants_once", False)
+    patch.setattr(Setting, "constants_once", False)
+
+
+@pytest.mark.parametrize(
+    ("method", "store", "behaviour"),
+    [
+        ("logistic", store_split_sums, sums.SPLIT_SUMS),
+        pytest.param(NARROW, store_repeated_constants, sums.REPEATED_CONSTANTS, marks=slow),
+    ],
+)
+def test_a_run_that_needs_a_deleted_sum_ends_with_its_last_version(sites, monkeypatch, method, store, behaviour):
+    with monkeypatch.context() as patch:
+        store(patch)
+        sites.stop_at(masked(method), 1)
+    monkeypatch.setattr(KeyHolder, "sum_masks", lambda *_: pytest.fail("another sum was unmasked"))
+    report = sites.run(masked(method)).report
+    assert (report.status, report.version, report.reason) == ("finished", 1, Stop.CANNOT_RESUME.words(behaviour))
+
+
+@slow
+def test_a_sum_that_was_closed_but_not_committed_is_not_made_again(sites, monkeypatch):
+    def die(*_):
+        raise Killed
+
+    with monkeypatch.context() as patch:
+        store_split_sums(patch)
+        sites.stop_at(masked(), 1)
+        patch.setattr(KeyHolder, "sum_masks", die)
+        with pytest.raises(Killed):
+            sites.run(masked())
+    monkeypatch.setattr(KeyHolder, "sum_masks", lambda *_: pytest.fail("another sum was unmasked"))
+    report = sites.run(masked()).report
+    assert (report.status, report.version, report.reason) == ("finished", 1, Stop.CANNOT_RESUME.words(sums.SPLIT_SUMS))
+
+
+@slow
+def test_a_run_whose_split_sums_are_behind_it_goes_on(sites, monkeypatch):
+    with monkeypatch.context() as patch:
+        store_split_sums(patch)
+        sites.stop_at(masked(NARROW), 1)
+    report = sites.run(masked(NARROW)).report
+    assert (report.status, report.version) == ("finished", 2)
 
 
 @pytest.mark.parametrize("value", [True, False])

@@ -20,6 +20,7 @@ from tests.stack.processes import Process
 from tests.stack.servers import needed, needs_haproxy
 from tests.support.fork_server import run, start
 from tests.support.site_images import write_site_images
+from tests.support.toys import paint
 
 pytestmark = [pytest.mark.stack, pytest.mark.timeout(1500)]
 ROOT = Path(__file__).parents[2]
@@ -31,6 +32,14 @@ model: {{backbone: {{name: tiny}}}}
 method: logistic
 evaluate: {{personal: true}}
 rounds: {{versions: {VERSIONS}, in_flight: 1, quorum: 1, floor: 1}}
+"""
+MASKED = """
+name: masked
+data: {params: {root: images}, partition: by_domain}
+model: {backbone: {name: tiny}}
+method: fedavg
+secure_aggregation: true
+rounds: {versions: 1, in_flight: 3, quorum: 3, floor: 3}
 """
 
 
@@ -158,7 +167,28 @@ def test_a_party_of_protocol_1_is_refused_at_once(
     coordinator.type("submit", "joint.yaml")
     assert cure in " ".join(coordinator.type("watch", "joint", status=1).split())
     if older == "north":
-        assert "to do at north: upgrade" in coordinator.type("status")
+        assert "to do at north: upgrade" in coordinator.type("runs")
         assert "upgrade north" in until(coordinator.keep_running("check", "joint.yaml"), "north)").text
     else:
         until(site, cure)
+
+
+@pytest.mark.parametrize("older", ["coordinator", "key holder"])
+def test_a_key_holder_and_a_coordinator_of_other_protocols_make_no_sum(tmp_path: Path, older: str) -> None:
+    sources = {"coordinator": ROOT, "key holder": ROOT} | {older: checkout("6aef4b13", tmp_path / "0.39")}
+    coordinator, holder = (Machine(tmp_path, source) for source in sources.values())
+    paint(tmp_path / "images", domains=("a", "b", "c"))
+    (tmp_path / "masked.yaml").write_text(MASKED)
+    serving = holder.keep_running("key-holder", "serve", "--port=0", "--folder", "keys")
+    try:
+        url = re.findall(r"QUORATE_KEY_HOLDER=(\S+)", until(serving, "QUORATE_KEY_HOLDER=").text)[0]
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("QUORATE_KEY_HOLDER", url)
+            said = coordinator.type("run", "masked.yaml", status=2 if older == "key holder" else 1)
+        print(said, serving.text)
+        assert f"upgrade the {older}" in " ".join(said.split())
+        assert "masks summed" not in serving.text
+        if older == "coordinator":
+            assert "upgrade the coordinator" in serving.text
+    finally:
+        serving.stop()

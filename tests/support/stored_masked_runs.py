@@ -16,6 +16,7 @@ from quorate.api.functions import read
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Task
+from quorate.schemas.migrations.messages import without
 from tests.support.hospitals import Federation
 from tests.support.stored_samples import unpack
 
@@ -78,5 +79,6 @@ def open_masked_run(name: str, folder: Path, monkeypatch: pytest.MonkeyPatch) ->
 def fill_queues(sites: Federation) -> None:
     """Give the sites the tasks that a broker would have kept. In their grants, $ROOT stands for the run's folder."""
     for site, text, expires in json.loads((sites.root / "queues.json").read_text()):
-        task = Task.model_validate_json(text.replace("$ROOT", str(sites.root)))
-        sites.queues[site].append((task, expires))
+        task = json.loads(text.replace("$ROOT", str(sites.root)))
+        task["protection"] = without(task.get("protection"), "bits", "packing")  # a worker refuses it unread
+        sites.queues[site].append((Task.model_validate(task), expires))

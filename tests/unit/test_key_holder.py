@@ -41,7 +41,8 @@ def served(tmp_path_factory):
 
 
 def training(served, tmp_path, site="north", public_key=None, **changes):
-    bench = Bench(tmp_path, site=Site(site, served[1]), **{"secure_aggregation": True, **changes})
+    masked = {"sites": ("east", "north", "south", "west"), "secure_aggregation": True, "rounds": {"floor": 4}}
+    bench = Bench(tmp_path, site=Site(site, served[1]), **masked | changes)
     pool = Bench(tmp_path, "pool")  # the site would refuse to make version 0 of most of these runs
     model = bench.office.put("model", pool.office.blobs.get(pool.model()))
     task = bench.office.task("train", "t", [site], model=model, own=True)

@@ -54,7 +54,7 @@ class RunNotice:
         return paused > went_on and not self.ending(run)
 
     def has_finished_at(self, run: str, version: int) -> bool:
-        """Whether a run has finished with this version. A coordinator before release 0.39 does not say."""
+        """Whether a run has finished with this version."""
         return self.state(run) == "finished" and self._after(final_line(run, "")) == str(version)
 
     def _after(self, start: str) -> str:

@@ -44,7 +44,7 @@ class Continuation:
             self.initial, self._adapter, self.agreed.experiment
         ).items():
             stored[f"{AS_TRAINED}/{group}"] = blob = self.commits.put_earlier_model(pack(model, self._metadata(group)))
-            if suits_all and not self._changes.has_other_classes:  # older workers apply the run's method to these
+            if suits_all and not self._changes.has_other_classes:  # for sites that may not load the earlier method
                 stored[f"{_EARLIER}/{group}"] = self.commits.put_model(0, self._started.tensors[group])
             elif suits_all and not self.method.traits.mixed:
                 stored[f"{EARLIER_MODEL}/{group}"] = blob
