@@ -290,7 +290,7 @@ def test_however_few_are_asked_no_round_closes_with_fewer_updates_than_the_rule_
     images: Path, tmp_path: Path
 ) -> None:
     # A quarter of four clients is one, and a median that bears one hostile update needs three: two are asked besides.
-    asked = {"selector": {"name": "adafl", "params": {"start": 0.25, "end": 0.25, "stages": 1}}}
+    asked = {"selector": {"name": "adafl", "params": {"start": 0.25, "end": 0.25}}}
     outcome = run(small(images, aggregator={"name": "median"}, rounds={**SYNC, "floor": 3}, **asked), tmp_path)
     assert (outcome.report.status, outcome.report.reason) == ("finished", "")
     assert [e.facts["counted"] for e in events(outcome.events, "closed")] == [3, 3, 3]
