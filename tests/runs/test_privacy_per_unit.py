@@ -51,8 +51,8 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_an_update_leaves_with_all_the_noise_and_fresh_noise_each_version(tmp_path: Path, images: Path, params) -> None:
     site = Hospital(tmp_path, folder(images), method=METHOD | {"params": params})
     unused = torch.cat([t.flatten() for u in map(site.train, range(3)) for t in (u[OFFSETS][1:], u[GRADIENT])])  # zeros
-    assert float(unused.std()) == pytest.approx(site.noise, rel=0.2)  # six standard errors of about 500 numbers
-    assert len(unused.unique()) > len(unused) - 10 > 450
+    assert float(unused.std()) == pytest.approx(site.noise, rel=0.2)  # about five standard errors of 297 numbers
+    assert len(unused.unique()) > len(unused) - 10 > 280
 
 
 @pytest.mark.parametrize("masked", [False, True])
