@@ -233,12 +233,13 @@ def test_a_demanding_site_refuses_a_run_without_masks(sites):
 
 
 @slow
-@pytest.mark.parametrize("masks", [None, True])
-def test_a_run_stops_if_the_refusal_of_a_demanding_site_would_expose_it(sites, masks):
+@pytest.mark.parametrize(("masks", "verb"), [(None, "has"), (True, "had")])
+def test_a_run_stops_if_the_refusal_of_a_demanding_site_would_expose_it(sites, masks, verb):
+    """The unmasked run first pauses, because its updates hold constants."""
     sites.settings = {"south": DEMANDS}
     sites.run(averaging(), name="first")
     sites.troubles = [Trouble("south", "describe", failure=REFUSES)]
-    outcome = sites.run(averaging(secure_aggregation=masks))
-    assert "south had policy.same_members" in outcome.report.reason and not events(outcome.events, "asked")
+    outcome = sites.run(made := averaging(secure_aggregation=masks, pause_s=100))
+    assert f"south {verb} policy.same_members" in outcome.report.reason and not events(outcome.events, "asked")
     sites.troubles, sites.settings = [Trouble("south", "describe", seconds=45.0)], {}
-    assert members(sites.run(averaging(secure_aggregation=masks), reopen=True)) == [ALL] * 4
+    assert members(sites.run(made, reopen=True)) == [ALL] * 4
