@@ -23,7 +23,11 @@ from tests.support.embedded import run
 from tests.support.small_runs import SLOW, small
 from tests.support.toys import paint
 
-ROUNDS = {"versions": 11, "in_flight": 4, "quorum": 2, "floor": 1, "grace_s": 0.2, "deadline_s": 3, "max_staleness": 2}
+ROUNDS = {
+    "versions": 11, "in_flight": 4, "quorum": 2, "floor": 1, "grace_s": 0.2, "deadline_s": 3, "max_staleness": 2,
+    "min_updates": 0, "keep_latest": False, "staleness": "sqrt",
+}  # fmt: skip
+"""Updates come late, are discounted, and get lost, so the history has all that can be damaged."""
 
 
 @dataclass
