@@ -200,7 +200,8 @@ def test_admission_keeps_the_limits_whoever_was_asked(images, tmp_path, *, parti
 
 
 def test_a_step_gets_the_mean_discount_and_spoilt_sums_end_the_run(images, tmp_path):
-    loop, late = loaded(small(images, secure_aggregation=True, rounds={**SYNC, "max_staleness": 1}), tmp_path)
+    masks = {"running_sum": False}  # a running sum has no discount
+    loop, late = loaded(small(images, secure_aggregation=masks, rounds={**SYNC, "max_staleness": 1}), tmp_path)
     fresh = [a.model_copy(update={"base": 1}) for a in late]
 
     def step(updates):
@@ -267,7 +268,7 @@ NOT_A_SUM = ("ridge", "gda", "fedlalr", "fedmd", "feddf", "licfl", "perada", "us
     ],
 )
 def test_what_needs_more_than_the_sum_is_refused(images, protection, keys, named):
-    with pytest.raises(ConfigError, match=f"^{next(iter(protection))} .*, but {named}"):
+    with pytest.raises(ConfigError, match=f"(?m)^{next(iter(protection))} .*, but {named}"):
         plan(small(images, **protection, **keys))
 
 

@@ -18,7 +18,6 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage import keys
 from quorate.schemas.errors import CodecError
-from quorate.schemas.messages import Description
 from quorate.workers.execution import client_tasks
 from tests.support import late_site
 from tests.support.crashes import assert_survives_crashes
@@ -27,7 +26,7 @@ from tests.support.small_runs import FEDBUFF, SYNC, events, small
 from tests.support.toys import paint
 
 RAW = Raw(Raw.Params())
-TOGETHER = {**SYNC, "versions": 2, "clients_per_task": 4}
+TOGETHER = {**SYNC, "versions": 2, "clients_per_task": 4, "keep_latest": False}
 QUIET = {"every": 0, "final": False}
 
 
@@ -72,11 +71,12 @@ def test_a_task_uploads_one_blob_and_gives_the_same_bytes_as_one_for_each(tmp_pa
         {"aggregator": {"name": "ca2fl"}},
         {"method": {"name": "pfedmac"}},
         {"method": {"name": "tests.support.plugins:Refining", "params": {"last": 3}}},
+        {"rounds": {**TOGETHER, "versions": 1, "keep_latest": True}},
     ],
-    ids=["error feedback", "transform", "recalled updates", "private state", "merge task"],
+    ids=["error feedback", "transform", "recalled updates", "private state", "merge task", "latest models"],
 )
 def test_updates_that_are_needed_one_by_one_are_not_stacked(tmp_path, uploads, changes):
-    outcome = run(together(tmp_path, rounds={**TOGETHER, "versions": 1}, **changes), tmp_path)
+    outcome = run(together(tmp_path, **{"rounds": {**TOGETHER, "versions": 1}} | changes), tmp_path)
     assert len(events(outcome.events, "accepted")) == 4
     assert keys.STACK not in {Path(key).stem for key in uploads}
 
@@ -179,10 +179,9 @@ def test_wrong_labels_are_a_codec_error(labels):
         open_stack(data if labels == "twice" else pack(unpack(data), labels and {"labels": labels}), RAW)
 
 
-def test_a_site_that_says_that_it_stacks_is_not_asked_to(tmp_path, monkeypatch):
+def test_a_site_is_not_asked_to_stack(tmp_path, monkeypatch):
     monkeypatch.setattr(
-        "quorate.workers.execution.description.Description", lambda **facts: Description(**facts | {"stacks": True})
+        late_site, "ROUNDS", late_site.ROUNDS | {"versions": 1, "clients_per_task": 2, "keep_latest": False}
     )
-    monkeypatch.setattr(late_site, "ROUNDS", late_site.ROUNDS | {"versions": 1, "clients_per_task": 2})
     outcome = late_site.go(tmp_path, paint(tmp_path / "i"), broker=late_site.Broker(opens=0), method={"name": "fedavg"})
     assert [entry.accepted for entry in outcome.report.ledger.values()] == [1, 1, 1]
