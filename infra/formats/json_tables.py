@@ -2,6 +2,9 @@
 
 A record is a row, and its nested keys give columns such as `label.name`. The keys of a mapping give the column `key`,
 and plain values the column `value`. So `{"cat": ["1.jpg", "2.jpg"]}` has two rows.
+
+`json` parses the text. The extension does not tell JSON from JSON Lines, because `Dataset.to_json` of Hugging Face
+writes lines into any file.
 """
 
 import csv
@@ -11,6 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from quorate.infra.formats.text_encoding import decode, text_before
 from quorate.schemas.errors import DataError
 
 SUFFIXES = (".json", ".jsonl")
@@ -59,18 +63,27 @@ def _add_single_choices(records: list[Record], column: str) -> None:
 
 def parse(data: bytes) -> Any:
     """The value of JSON, or the list of JSON Lines. Raises ValueError."""
+    text = _text(data)
     try:
-        return json.loads(data)
+        return json.loads(text)
     except json.JSONDecodeError as e:
         if e.msg != "Extra data":
             raise
     values = []
-    for number, line in enumerate(data.splitlines(), start=1):
+    for number, line in enumerate(io.StringIO(text, newline=None), start=1):
         try:
-            values += [json.loads(line)] if line.strip() else []
+            values += [json.loads(line.rstrip())] if line.strip() else []
         except json.JSONDecodeError as e:
             raise ValueError(f"{e.msg}: line {number} column {e.colno}") from None
     return values
+
+
+def _text(data: bytes) -> str:
+    try:
+        return decode(data).text
+    except UnicodeDecodeError as e:
+        line = 1 + text_before(e).count("\n")
+        raise ValueError(f"line {line} is not UTF-8 text") from None
 
 
 def _records(value: Any, key: str = "key") -> Iterator[Record]:

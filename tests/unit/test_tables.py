@@ -144,6 +144,20 @@ def test_the_bars_of_flickr30k_are_found_in_each_encoding(tmp_path: Path, encodi
     assert _cells(_open(tmp_path, text.encode(encoding)))[1] == ["1.jpg", "0", "A cat, asleep"]
 
 
+@pytest.mark.parametrize("encoding", sorted(ENCODINGS))
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
+def test_json_lines_are_read_in_each_encoding(tmp_path: Path, encoding: str, end: str) -> None:
+    text = f'{{"path": "a.png", "label": "Möwe"}}{end}{{"path": "b.png", "label": "a\u2028b"}}{end}'
+    (tmp_path / "t.jsonl").write_bytes(ENCODINGS[encoding] + text.encode(encoding))
+    assert _cells(open_table(tmp_path / "t.jsonl", _fit)) == [HEADER, ["a.png", "Möwe"], ["b.png", "a\u2028b"]]
+
+
+def test_json_in_another_encoding_is_refused_with_its_line(tmp_path: Path) -> None:
+    (tmp_path / "t.json").write_bytes('{"a.png": "cat",\n "b.png": "Möwe"}'.encode("cp1252"))
+    with pytest.raises(DataError, match=r"t\.json.*line 2.*UTF-8"):
+        open_table(tmp_path / "t.json", _fit)
+
+
 @pytest.mark.parametrize("name", ["latin-9000", "base64", "rot13", "", "a\0b"])
 def test_what_is_no_encoding_of_text_is_refused(name: str) -> None:
     assert text_encoding("CP1252") == "CP1252"
