@@ -21,6 +21,7 @@ from quorate.workers.execution.site import Site
 from quorate.workers.governance import refusals
 from quorate.workers.governance.approvals import Approvals, experiment_hash
 from quorate.workers.governance.gate import Gate
+from quorate.workers.governance.site_file import read_site_file
 from quorate.workers.governance.withheld_scores import allowed_part
 from tests.support.site_federation import TOY, Federation, command, ledger_of, site_in
 from tests.support.toys import experiment
@@ -303,3 +304,13 @@ def test_the_text_of_an_experiment_cannot_steer_the_owner_s_terminal(tmp_path, m
     for words in (["approve"], ["approve", short, "--yes"], ["ledger"]):
         shown = command(*words).stdout
         assert "[red]" in shown and "\x1b" not in shown
+
+
+@pytest.mark.parametrize("key", ["epsilon", "methods", "backbones"])
+def test_a_demand_without_a_value_is_refused_and_only_a_written_null_allows_all(tmp_path: Path, key: str) -> None:
+    file, start = tmp_path / "site.yaml", f"data: {{params: {{root: images}}}}\npolicy:\n  {key}:"
+    file.write_text(f"{start}  # ask the board\n")
+    with pytest.raises(ConfigError, match=rf"line 3: policy\.{key}"):
+        read_site_file(file)
+    file.write_text(f"{start} null\n")
+    assert read_site_file(file).policy == Policy()

@@ -15,6 +15,8 @@ from quorate.workers.governance.run_states import ending_of
 SITE_FILE = Path("site.yaml")
 """Where the owner's commands look for the site."""
 
+_DEMANDS = ("epsilon", "methods", "backbones")
+
 
 def is_site_file(keys: Set[str]) -> bool:
     """Whether a file with these keys is meant as a site.yaml, even if one of them belongs into an experiment."""
@@ -27,6 +29,10 @@ def parse_site(document: Document, path: Path) -> SiteData:
     """The site in the document of a file, with the absolute path of its private folder. Raises ConfigError."""
     if not document.values.get("data"):
         raise ConfigError(f"{path} has no `data`", hint="e.g. `data: {name: folder, params: {root: images}}`")
+    for key in _DEMANDS:  # to YAML this is null, which would allow every run
+        if document.written(("policy", key)) == "":
+            at = document.place(("policy", key))
+            raise ConfigError(f"{at}: policy.{key} has no value", hint="give it one, or delete the line")
     site = parse(SiteData, document.values, document.place, document.written)
     return site.model_copy(update={"private": path.absolute().parent / site.private.expanduser()})
 
