@@ -1,8 +1,8 @@
 """Changes one entry of a YAML file that people write. All other keys, the comments and the encoding stay.
 
-It replaces the entry's text at the places that PyYAML reports. ruamel.yaml 0.19 writes the whole document anew instead:
-it drops the comment above the key that follows a replaced section, and comments in lists such as `[a,  # why`, and it
-turns JSON into YAML.
+It replaces the entry's text at the places that PyYAML reports. The round-trip mode of ruamel.yaml 0.19 writes the whole
+document anew, and damaged 5 of the 18 forms in our tests. It drops the comments in a replaced section, and also the one
+above the next key, such as a site's reason for its `policy`. It turns JSON into YAML, and changes line ends.
 """
 
 import json

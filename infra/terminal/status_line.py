@@ -1,4 +1,8 @@
-"""Shows that work goes on: on a terminal a display that is redrawn in place, elsewhere a line now and then."""
+"""Shows that work goes on: on a terminal a display that is redrawn in place, elsewhere a line now and then.
+
+rich draws the display and its bars. The reminders are ours, because `rich.progress` writes nothing to a log or a pipe
+until the work has ended.
+"""
 
 import contextlib
 import os
