@@ -86,7 +86,7 @@ def planned(overrides: Iterable[str], rounds: int) -> Experiment:
     changes = ["method={name: fedclip, params: {preset: paper}}", "codec={name: raw}", "simulate=null"]
     changes += ["evaluate={every: 1, final: true}", f"rounds.versions={rounds}", "rounds.max_staleness=0"]
     changes += ["rounds.min_updates=0", "rounds.keep_latest=false"]
-    found = process.read("demo", *changes, "rounds.floor=1", *overrides)
+    found = process.read("demo", *changes, "rounds.quorum=1", "rounds.floor=1", *overrides)
     clients = len(preflight.usable_owners(found, settings.read()).clients)
     together = [f"rounds.{name}={clients}" for name in ("in_flight", "quorum", "floor")]
     return process.read("demo", *changes, *together, *overrides)

@@ -20,6 +20,8 @@ Changes = dict[str, Any]
 
 SEEDS, CONDITION_SEEDS = 5, 3
 LAST_ONLY = {"every": 0, "alone": False, "personal": False}
+THREE_UPDATES = {"min_updates": 3}
+"""The key of `rounds` with which some figures of `logistic` were measured. Its default is 2."""
 
 DELTA = 1e-5
 

@@ -16,7 +16,7 @@ import click
 
 import quorate
 from benchmarks import markdown
-from benchmarks.photos.experiments import LAST_ONLY
+from benchmarks.photos.experiments import LAST_ONLY, THREE_UPDATES
 from quorate.infra import logs
 
 OUTER_FOLDS = 5
@@ -55,7 +55,7 @@ def compared(images: Path, files: Sequence[Path], seed: int) -> Iterator[tuple[s
             shutil.copyfile(file, copy)
         experiment = quorate.init("images", verbose=False)
         owners = len(list(Path("images").iterdir()))
-        experiment["rounds"] = dict.fromkeys(("in_flight", "quorum", "floor"), owners)
+        experiment["rounds"] = THREE_UPDATES | dict.fromkeys(("in_flight", "quorum", "floor"), owners)
         for arm, has_masks in ARMS.items():
             result = quorate.run(experiment, seed=seed, evaluate=LAST_ONLY, secure_aggregation=has_masks, verbose=False)
             if bool(result.details.cross_validated) == has_masks:

@@ -28,7 +28,7 @@ from matplotlib.figure import Figure
 
 import quorate
 from benchmarks import markdown
-from benchmarks.photos.experiments import LAST_ONLY
+from benchmarks.photos.experiments import LAST_ONLY, THREE_UPDATES
 from benchmarks.photos.plot import ALONE, GREY, JOINT
 from quorate.infra import logs
 from quorate.learning.inference.classifier import Classifier
@@ -87,7 +87,7 @@ def measure(sites: Sequence[NewSite]) -> Scores:
 
 def new_site(images: Path, owner: str) -> NewSite:
     """Train without this owner, with what `quorate init` writes."""
-    rounds = dict.fromkeys(("in_flight", "quorum", "floor"), len(_owners(images)) - 1)
+    rounds = THREE_UPDATES | dict.fromkeys(("in_flight", "quorum", "floor"), len(_owners(images)) - 1)
     experiment = quorate.init(images, verbose=False)
     result = quorate.run(experiment, data={"hold_out": [owner]}, rounds=rounds, evaluate=LAST_ONLY, verbose=False)
     files = sorted((images / owner).glob("*/*"))

@@ -25,6 +25,7 @@ from sklearn.metrics import average_precision_score, f1_score, recall_score, roc
 
 import quorate
 from benchmarks.markdown import table
+from benchmarks.photos.experiments import THREE_UPDATES
 from quorate.data.encoding._statistics import image_features
 from quorate.data.encoding.features import Features
 from quorate.infra import settings
@@ -83,7 +84,8 @@ def federated(data: LabelledSet, y: Labels, inside: Mask, seed: int, changes: di
     outside = [data.paths[i] for i in np.flatnonzero(~inside)]
     with tempfile.TemporaryDirectory() as folder, chdir(folder):
         write_table(data, y, inside)
-        result = quorate.run(quorate.init("labels.csv", verbose=False), seed=seed, verbose=False, **changes)
+        experiment = quorate.init("labels.csv", verbose=False) | {"rounds": THREE_UPDATES}
+        result = quorate.run(experiment, seed=seed, verbose=False, **changes)
         probabilities = np.asarray(result.predict_proba(outside), float)[
             :, [result.classes.index(n) for n in data.names]
         ]

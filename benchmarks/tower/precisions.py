@@ -30,7 +30,7 @@ from torch import nn
 import quorate
 from benchmarks.machine import here
 from benchmarks.markdown import table
-from benchmarks.photos.experiments import LAST_ONLY
+from benchmarks.photos.experiments import LAST_ONLY, THREE_UPDATES
 from benchmarks.tower.parts import IMAGES, RESULTS
 from benchmarks.tower.timing import SIGLIP
 from quorate.compute import device
@@ -96,7 +96,7 @@ def in_folds(images: Path, tables: Mapping[str, Table], foreign: Mapping[str, to
         for arm, rows in (dict(tables) | _mixed(tables)).items():
             backbone = _backbone("int8" if arm == "int8" else "fp32")
             model = {"backbone": backbone, "inner_blocks": True, "zero_shot_for_visitors": 0}
-            result = _trained(experiment | {"seed": shuffle, "model": model}, rows)
+            result = _trained(experiment | {"seed": shuffle, "model": model, "rounds": THREE_UPDATES}, rows)
             yield from _figures(arm, result, outside, {name: _rows(rows, outside) for name, rows in tables.items()})
             for name, others in foreign.items():
                 yield f"foreign {arm} {name}", _unfamiliar(result._classifier._answers_to(others))

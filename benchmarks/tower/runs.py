@@ -17,6 +17,7 @@ from PIL import Image
 
 import quorate
 from benchmarks.photos import baselines
+from benchmarks.photos.experiments import THREE_UPDATES
 from benchmarks.tower.encoding import plain_loop
 from benchmarks.tower.timing import QUORATE, Row, clock_of, in_turn
 from quorate.api.functions import read
@@ -72,7 +73,7 @@ def _proposed(images: Path, backbone: Choice) -> dict[str, Any]:
     exact = {"reduced_decoding": False} if backbone.name == "open_clip" else {}
     chosen = {"name": backbone.name, "params": exact | backbone.params}
     model = {"backbone": chosen, "inner_blocks": False, "zero_shot_for_visitors": 0}
-    return quorate.init(images, verbose=False) | {"model": model, "use_all_labels": False}
+    return quorate.init(images, verbose=False) | {"model": model, "rounds": THREE_UPDATES, "use_all_labels": False}
 
 
 def _python(*arguments: str) -> None:

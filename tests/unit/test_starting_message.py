@@ -11,7 +11,7 @@ from quorate.schemas.errors import ConfigError
 
 
 def test_the_starting_message_is_printed_before_torch_is_loaded(tmp_path: Path) -> None:
-    (tmp_path / "e.yaml").write_text("method: {name: fedclip}\n")
+    (tmp_path / "e.yaml").write_text("method: {name: fedclip}\nmodel: {backbone: tiny}\n")
     code = (
         "import sys, pathlib\nfrom quorate.cli import app, check, run, worker\n"
         "from quorate.api.starting_message import print_starting\n"

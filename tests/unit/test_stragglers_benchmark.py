@@ -189,10 +189,14 @@ def test_only_the_command_compares_with_the_other_release() -> None:
     assert (len(list(goals(alone))), len(list(goals(beside)))) == (0, 2)
 
 
-def test_a_row_of_another_commit_names_that_commit() -> None:
-    found = {Case(method, "healthy").name: measured(trial(1), commit="usual") for method in ("fedclip", "lora")}
-    found[Case("logistic", "healthy").name] = measured(trial(1), commit="other")
-    assert re.findall(r"commit\s(\w+)", section(found)) == ["usual", "other"]
+def test_a_row_of_another_machine_names_that_machine() -> None:
+    found = {
+        Case(method, "healthy").name: measured(trial(1)).model_copy(
+            update={"where": WHERE.model_copy(update={"cpu": cpu})}
+        )
+        for method, cpu in {"fedclip": "usual", "lora": "usual", "logistic": "other"}.items()
+    }
+    assert re.findall(r"_\((\w+),", section(found)) == ["usual", "other"]
 
 
 @pytest.mark.parametrize("facts", [{"status": "failed"}, {"is_over": True}, {"flaws": ["images were encoded"]}])
