@@ -27,6 +27,7 @@ from quorate.workers.execution.resources import Resources
 from tests.support.dicom_files import SECRET, dicom
 from tests.support.transformers_clip import save_clip
 
+TINY = Choice(name="tiny")
 FILES = [Path("images/cat/0.dcm"), Path("images/dog/0.dcm")]
 
 
@@ -50,14 +51,14 @@ def run(model, **changes):
 
 
 def backbone(**model):
-    return load("quorate.models", Model.model_validate({"backbone": "tiny"} | model).backbone)
+    return load("quorate.models", Model.model_validate({"backbone": TINY} | model).backbone)
 
 
 def test_without_a_fit_nothing_changes_and_the_backbones_own_shares_its_cache():
     assert not Model().backbone.params and "backbone" not in Model(fit="pad").model_fields_set
     own, crop, pad, squash = (backbone(fit=fit).fingerprint for fit in (None, "crop", "pad", "squash"))
     assert own == crop and len({crop, pad, squash}) == 3
-    padded = Model(backbone="tiny", fit="pad")
+    padded = Model(backbone=TINY, fit="pad")
     stored = padded.model_dump(mode="json")
     assert Model.model_validate(stored) == padded and backbone(**stored | {"fit": "crop"}).fingerprint == own
 
@@ -114,7 +115,7 @@ def test_a_run_takes_the_fit_of_the_model_that_it_starts_from():
 
 
 def test_a_site_and_an_adapters_own_backbone_take_the_fit_from_the_setting(tmp_path):
-    asked = Experiment(name="e", sites=("a",), method=Choice(name="fedavg"), model=Model(backbone="tiny", fit="pad"))
+    asked = Experiment(name="e", sites=("a",), method=Choice(name="fedavg"), model=Model(backbone=TINY, fit="pad"))
     sent = Setting(experiment=asked, classes=("house", "tree"), fingerprint=backbone(fit="pad").fingerprint)
     arrived, resources = Setting.model_validate_json(sent.model_dump_json()), Resources(tmp_path / "cache")
     setting = agree(arrived, resources.features(arrived.experiment.model.backbone), resources.features)
