@@ -115,7 +115,7 @@ class Closed(DecisionHeader):
     """The round of a group is closed. These updates make `version + 1`; others that arrive count in a later version.
 
     starts_anew: it counts none, and the next version has the model of version 0 (see `engine.modes.early_start`).
-    on_request: only releases 0.36 and 0.37 wrote it, and it has no effect.
+    on_request: a stored decision may have it, and it has no effect.
     """
 
     kind: Literal["closed"] = "closed"

@@ -28,7 +28,7 @@ KEYED = ("metrics", "comparisons")
 """The dictionaries whose keys say what a value means, and must be listed like fields."""
 
 ExperimentJson = Mapping[str, Any]
-"""An experiment as a journal of any release has it."""
+"""An experiment as a journal has it, which may lack keys that are off."""
 
 
 class Kind(StrEnum):

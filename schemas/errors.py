@@ -177,9 +177,6 @@ class ConnectionTooSlow(QuorateError):
     """The connection is too slow to transfer an object within the deadline of its task."""
 
 
-LineTooSlow = ConnectionTooSlow  # the name in earlier releases
-
-
 class WorkerFault(QuorateError):
     """The worker's machine failed: its GPU, memory or disk. Another worker may be able to execute the task."""
 

@@ -1,6 +1,6 @@
 """The facts of the journal's events. `AskedEvent` has those of the event `asked`, and so on.
 
-Facts have defaults, because earlier releases wrote fewer of them. Unknown facts and events are passed over.
+Facts have defaults, because a stored journal may lack some. Unknown facts and events are passed over.
 """
 
 import re

@@ -147,7 +147,7 @@ class RedisSentTasks(SentTasks):
     def _stored(self, run: str) -> Sent:
         found = {}
         for id, text in self._state.hgetall(key(run, "sent")).items():
-            with suppress(ValidationError):  # of a later release
+            with suppress(ValidationError):  # a damaged entry must not hide the others
                 found[id] = SentTask.model_validate_json(text)
         return found
 

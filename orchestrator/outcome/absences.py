@@ -108,7 +108,7 @@ def find(events: Iterable[Event], evaluations: Evaluations, version: int) -> tup
 
 
 def saved_report(folder: Path) -> Report:
-    """The report in a run's folder, with `missing`, `pace` and `review` even for old releases. Raises ConfigError."""
+    """The report in a run's folder, with `missing`, `pace` and `review` even if it lacks them. Raises ConfigError."""
     report = with_review(read_report(folder / REPORT), folder)
     with suppress(ConfigError):  # the report stands without its journal
         has_sites = kinds.first(read_ends(folder), kinds.StartedEvent).experiment.get("sites")

@@ -98,7 +98,7 @@ def result(report: Report, method: str = "") -> Iterator[str]:
 
 
 def _scored_with(report: Report, method: str) -> str:
-    """A report of an earlier release does not say it."""
+    """A stored report may not say it."""
     return "personal" if profile_of(method).has_personal_models else report.scored_with
 
 

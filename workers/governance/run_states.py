@@ -92,5 +92,5 @@ def ending_of(private: Path, run: str) -> str:
 
 
 def is_running(store: StateStore, site: str, run: str) -> bool:
-    """Whether the coordinator says now that the run has not ended. An older one never does. Raises StoreError."""
+    """Whether the coordinator says now that the run has not ended. Raises StoreError."""
     return RunNotice.read(store, site).state(run) == "running"

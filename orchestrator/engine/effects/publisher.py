@@ -2,8 +2,8 @@
 
 A task that is too large for the bus is stored as a document, and the bus gets a `TaskReference` to it.
 
-A run that ends early sends its last evaluation with a lower `rounds.versions`, so that workers of every release know
-that it is the last one.
+A run that ends early sends its last evaluation with a lower `rounds.versions`, so that workers know that it is the
+last one.
 """
 
 from collections.abc import Callable, Iterable
