@@ -76,7 +76,7 @@ class Own(Method):
         adapter: Choice = Choice(name="linear")
 
     def build(self, setting, group, generator):
-        adapter: Adapter = load("workers.adapters", self.params.adapter)
+        adapter: Adapter = load("quorate.learning.adapters", self.params.adapter)
         return adapter.build(setting, generator)
 
     def train(self, client: Client) -> Update:
