@@ -57,7 +57,7 @@ def wait_for_lock(descriptor: int) -> None:
 
 
 @contextmanager
-def _explained(path: Path) -> Iterator[None]:
+def _explained(path: Path | str) -> Iterator[None]:
     """NFS without its lock service has no locks, and neither has Lustre without `flock`."""
     try:
         yield

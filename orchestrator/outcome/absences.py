@@ -18,6 +18,7 @@ from quorate.orchestrator.outcome.reviews import with_review
 from quorate.orchestrator.storage.journal import read_ends, read_journal
 from quorate.orchestrator.storage.run_folder import REPORT, read_report
 from quorate.schemas import events as kinds
+from quorate.schemas.base import Facts
 from quorate.schemas.causes import Cause
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.evaluations import Evaluations
@@ -47,7 +48,7 @@ class _Turnout:
         presence = (evaluations.experiment.get("simulate") or {}).get("presence") or {}
         self.owners_come_and_go = presence.get("name", "always") != "always"
 
-    def add(self, event: Event, facts: kinds.Facts) -> None:
+    def add(self, event: Event, facts: Facts) -> None:
         owner = str(event.client)
         match facts:
             case kinds.AskedEvent():

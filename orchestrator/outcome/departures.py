@@ -11,6 +11,7 @@ from math import sqrt
 
 from quorate.infra.terminal.formatting import listed, percent
 from quorate.schemas import events as kinds
+from quorate.schemas.base import Facts
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.method_profile import profile_of
@@ -38,7 +39,7 @@ class Departures:
         self.counted, self.included, self.offline = dict[str, int](), dict[str, int](), set[str]()
         self.began, self.closed_at, self.is_virtual = 0.0, 0.0, True
 
-    def add(self, event: Event, facts: kinds.Facts) -> None:
+    def add(self, event: Event, facts: Facts) -> None:
         """Take in the next event."""
         match facts:
             case kinds.StartedEvent():

@@ -19,6 +19,7 @@ from statistics import median, median_low
 from quorate.infra.terminal.formatting import counted, duration, listed
 from quorate.orchestrator.outcome._sentences import Answer
 from quorate.schemas import events as kinds
+from quorate.schemas.base import Facts
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.report import Hold, Pace
 from quorate.schemas.run_records import Event
@@ -72,7 +73,7 @@ class Pacing:
         self.resumed_at, self.describing_s = 0.0, dict[str, float]()
         self.rounds, self.seconds, self.is_disturbed = 0, 0.0, False
 
-    def add(self, event: Event, facts: kinds.Facts) -> None:
+    def add(self, event: Event, facts: Facts) -> None:
         """Take in the next event."""
         if self.starting is not None:
             self._follow_start(event, facts, self.starting)
@@ -111,7 +112,7 @@ class Pacing:
         )
         return tuple(sorted(found, key=lambda pace: (-pace.held_up_s, -pace.start_s)))
 
-    def _follow_start(self, event: Event, facts: kinds.Facts, waits: dict[str, _Wait]) -> None:
+    def _follow_start(self, event: Event, facts: Facts, waits: dict[str, _Wait]) -> None:
         seconds = event.at - self.began
         match facts:
             case kinds.StartedEvent():

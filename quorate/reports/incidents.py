@@ -8,6 +8,7 @@ from itertools import groupby
 from quorate.infra.terminal.formatting import duration, one_line
 from quorate.orchestrator.outcome import pace
 from quorate.schemas import events as kinds
+from quorate.schemas.base import Facts
 from quorate.schemas.causes import Cause
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.names import joined
@@ -70,7 +71,7 @@ class Incidents:
         self.restarts, self.outages = set[int](), defaultdict[str, dict[int, float]](dict)
         self.version, self.news = 0, list[str]()
 
-    def add(self, event: Event, facts: kinds.Facts) -> None:
+    def add(self, event: Event, facts: Facts) -> None:
         """Take in the next event."""
         match facts:
             case kinds.AskedEvent() if site := self.evaluations.site_of(str(event.client)):

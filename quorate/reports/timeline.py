@@ -16,6 +16,7 @@ from quorate.infra.state_store.stream import Entry
 from quorate.orchestrator.outcome.pace import Pacing
 from quorate.reports.incidents import Incidents
 from quorate.schemas import events as kinds
+from quorate.schemas.base import Facts
 from quorate.schemas.causes import Stop
 from quorate.schemas.decisions import Asked, Decision, Expired, Postponed, Resent, Retried, Started, read_entry
 from quorate.schemas.errors import ConfigError
@@ -119,7 +120,7 @@ class TimelineBuilder:
         self.pacing.add(event, facts)
         self.incidents.add(event, facts)
 
-    def _add_to_round(self, event: Event, facts: kinds.Facts) -> None:
+    def _add_to_round(self, event: Event, facts: Facts) -> None:
         match facts:
             case kinds.AskedEvent():
                 self._append("asked", event.client)

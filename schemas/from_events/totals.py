@@ -4,6 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 
 from quorate.schemas import events as kinds
+from quorate.schemas.base import Facts
 from quorate.schemas.from_events.evaluations import Evaluation, Evaluations
 from quorate.schemas.run_records import Event
 
@@ -43,7 +44,7 @@ class Totals:
         for event in events:
             self.add(event)
 
-    def add(self, event: Event) -> kinds.Facts:
+    def add(self, event: Event) -> Facts:
         """Take in the next event, and return its facts. Raises ConfigError if they are damaged."""
         facts = kinds.facts_of(event)
         self.counts[event.event] += 1

@@ -142,7 +142,7 @@ class BlobClient:
             sleep=time.sleep,
             reraise=True,
         )
-        return retrying(self._transfer, call)
+        return retrying(lambda: self._transfer(call))
 
     def _transfer(self, call: Callable[[], T]) -> T:
         activity.check()
