@@ -29,9 +29,13 @@ CODES = {"amber": 0, "blue": 1, "green": 2}
 NAMES = {str(code): name for name, code in CODES.items()}
 
 
-def listed(folder, domain, first_unit=0):
-    """`final` has the colour's number, and `label` is right for every second image."""
-    paths = sorted((paint(Path(folder), domains=(domain,), per_class=14) / domain).rglob("*.png"))
+def listed(folder, domain, *, is_unseen=False):
+    """`final` has the colour's number, and `label` is right for every second image.
+
+    is_unseen: the pixels and the units differ from those of other tables.
+    """
+    domains, first_unit = (("unused", domain), 14) if is_unseen else ((domain,), 0)
+    paths = sorted((paint(Path(folder), domains=domains, per_class=14) / domain).rglob("*.png"))
     codes = [CODES[path.parent.name] for path in paths]
     rows = (f"{p},{(codes[i] + i % 2) % 3},{codes[i]},{first_unit + i % 14}" for i, p in enumerate(paths))
     table(f"{folder}.csv", HEADER, *rows)
@@ -79,7 +83,7 @@ def test_the_column_and_the_names_of_the_run_are_scored(model):
 
 
 def test_the_users_column_wins_and_the_next_step_reads_the_same(model):
-    found = quorate.evaluate(model, listed("new", "noisy", first_unit=14), columns={"label": "label"}, rename=NAMES)
+    found = quorate.evaluate(model, listed("new", "noisy", is_unseen=True), columns={"label": "label"}, rename=NAMES)
     assert found.accuracy == 0.5
     assert next_step(found)[1] == "quorate review IMAGES --role group=unit"
 
