@@ -10,6 +10,7 @@ from quorate.orchestrator.storage.snapshots import Snapshot
 from quorate.schemas.base import digest
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.errors import CodecError, ConfigError
+from quorate.schemas.events import StartedEvent
 from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import Event
@@ -40,7 +41,8 @@ def journal(evaluations: Sequence[KeptEvaluation]) -> list[Event]:
     experiment = last.setting.experiment
     started = {"experiment": experiment.model_dump(mode="json"), "seed": experiment.seed, "site": last.site}
     started |= {"earlier": last.setting.earlier.run} if last.setting.earlier else {}
-    started |= {"split_numbers": True} if last.split_numbers else {}
+    began = StartedEvent.model_validate(started | {"code_version": first.code_version})  # it may have been upgraded
+    started |= {"split_numbers": True} if last.split_numbers or began.has_split_numbers else {}
     described = last.model_dump(mode="json", include={"clients", "domains"}) | {"held_out": sorted(last.held_out)}
     described |= last.setting.model_dump(mode="json", include={"classes", "fingerprint"})
     described |= {"tests": {"": last.test.model_dump(mode="json")}} if last.test else {}

@@ -5,13 +5,15 @@ import json
 import pytest
 
 from quorate.orchestrator.privacy.key_holder import KeyHolder
-from quorate.orchestrator.storage import sum_members
+from quorate.orchestrator.storage import kept_versions, sum_members
+from quorate.reports.timeline import TimelineBuilder
 from quorate.schemas.causes import Stop
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.errors import CannotResume
 from quorate.schemas.exposure import Exposure
 from quorate.schemas.migrations import sums
 from quorate.schemas.privacy import SPLIT_NUMBERS
+from quorate.workers.governance.kept_results import KeptResults
 from tests.support.objectives import command
 from tests.support.small_runs import events
 from tests.support.stored_masked_runs import RUNS, RUNS_OF_0_38, open_masked_run
@@ -72,6 +74,8 @@ def test_a_run_with_split_sums_ends_with_its_last_version_and_keeps_its_warning(
     assert "train" not in {task.kind for task in run.sites.sent}
     assert all(outcome.report.accuracy.final[site] for site in run.values["sites"])
     assert SPLIT_NUMBERS in " ".join(command("report", "r").split())
+    at_north = kept_versions.evaluations_up_to(KeptResults(run.sites.root / "north"), "r", outcome.report.version)
+    assert SPLIT_NUMBERS in TimelineBuilder(kept_versions.journal(at_north)).start.protection
     assert_answers(run, run.expected["top"])
 
 

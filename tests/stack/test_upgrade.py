@@ -185,7 +185,6 @@ def test_a_key_holder_and_a_coordinator_of_other_protocols_make_no_sum(tmp_path:
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("QUORATE_KEY_HOLDER", url)
             said = coordinator.type("run", "masked.yaml", status=2 if older == "key holder" else 1)
-        print(said, serving.text)
         assert f"upgrade the {older}" in " ".join(said.split())
         assert "masks summed" not in serving.text
         if older == "coordinator":
