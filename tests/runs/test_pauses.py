@@ -40,7 +40,7 @@ def test_a_night_away_changes_neither_model_nor_scores(images, tmp_path, undistu
     assert (report.status, report.adapter_sha256) == ("finished", undisturbed.adapter_sha256)
     assert (report.accuracy, report.ledger, report.best) == (undisturbed.accuracy, undisturbed.ledger, undisturbed.best)
     (paused,) = events(outcome.events, "paused")
-    assert paused.facts == {"sites": ["south"], "reason": "waiting for south (no answer)"}
+    assert paused.facts == {"sites": ["south"], "cause": "absent sites", "reason": "waiting for south (no answer)"}
     assert report.virtual_seconds >= NIGHT_S and not events(outcome.events, "retried", "lost", "unevaluated")
     assert len(sites.done) == 3 + 1 + 3 * 3 + 3 * 4, "describe, init, train and evaluate, each once"
     assert len(sites.sent) - len(sites.done) <= 2, "only tasks whose grants have expired are sent again"
