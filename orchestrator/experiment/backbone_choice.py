@@ -4,29 +4,15 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from quorate.data.class_names import PUBLISHED
-from quorate.data.splitting.owners import Owners, owners_of, read_images
+from quorate.data.splitting.owners import owners_of, read_images
 from quorate.infra import settings
-from quorate.infra.terminal.formatting import listed
 from quorate.models._recommended import pinned
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.draft import Draft, Note, Respelling
-from quorate.pixels.icon_look import has_icons
+from quorate.orchestrator.experiment.fitting_backbone import DOWNLOAD, fitting_backbone
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import AUTO, Experiment, Model, with_fit, with_values
-
-DOWNLOAD = "the first run downloads it (816 MB)"
-
-
-def fitting_backbone(owners: Owners) -> tuple[str, str]:
-    """Return the backbone that fits the images, and why."""
-    if not owners.classes or not all(has_icons(owner.images.paths) for owner in owners.clients.values()):
-        return PUBLISHED, DOWNLOAD
-    from quorate.models.small import Small  # noqa: PLC0415  it loads torch
-
-    if unknown := Small(Small.Params()).unknown(owners.classes):
-        return PUBLISHED, f"{DOWNLOAD}; the bundled CLIP `small` does not know {listed(unknown)}"
-    return "small", f"bundled, and only for icons; for other images write {PUBLISHED}"
 
 
 def choose(draft: Draft) -> Iterator[Respelling | Note]:

@@ -165,7 +165,7 @@ def test_the_table_of_a_review_keeps_its_columns(images: str, tmp_path: Path) ->
 def federation(tmp_path_factory: pytest.TempPathFactory) -> Federation:
     """Two sites after the run `joint`."""
     sites = Federation(tmp_path_factory.mktemp("sites"))
-    sites.run("joint", method={"name": "logistic"}, evaluate={"personal": True})
+    sites.run("joint", method={"name": "logistic"}, use_all_labels=False, evaluate={"personal": True})
     return sites
 
 

@@ -35,8 +35,8 @@ from quorate.infra.formats.yaml_files import Document
 from quorate.infra.plugins import load
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.models._recommended import pinned
-from quorate.orchestrator.experiment.backbone_choice import DOWNLOAD, fitting_backbone
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM, Setup, Size, best_settings
+from quorate.orchestrator.experiment.fitting_backbone import DOWNLOAD, fitting_backbone
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError

@@ -22,8 +22,8 @@ from quorate.discovery.check.image_shapes import choose_fit
 from quorate.discovery.show.new_experiment import Training, _choice
 from quorate.infra.plugins import load
 from quorate.models._inner_blocks import inner_blocks
-from quorate.orchestrator.experiment.backbone_choice import fitting_backbone
 from quorate.orchestrator.experiment.best_settings import Setup, Size, best_settings
+from quorate.orchestrator.experiment.fitting_backbone import fitting_backbone
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Model

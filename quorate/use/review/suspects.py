@@ -19,7 +19,7 @@ from quorate.infra.formats.yaml_files import Document
 from quorate.infra.plugins import load
 from quorate.infra.terminal.formatting import listed
 from quorate.learning.linear.left_out_scores import left_out_scores
-from quorate.orchestrator.experiment.backbone_choice import fitting_backbone
+from quorate.orchestrator.experiment.fitting_backbone import fitting_backbone
 from quorate.schemas._suspect import Suspect
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Model
