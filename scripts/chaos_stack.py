@@ -24,6 +24,8 @@ ASYNCHRONOUS = {"in_flight": 3, "quorum": 2, "floor": 1, "grace_s": 0, "deadline
                 "refill": "at_arrival"}  # fmt: skip
 MANY = {"retries": 1000}
 """Effectively no limit, because lost updates are expected here."""
+PLAIN = {"min_updates": 0, "keep_latest": False}
+"""As in the undisturbed run, which no loader resolves."""
 WORKERS = 3
 UNREACHED = "right?)"
 """The end of the message of an orchestrator that cannot reach a server at its start. It is started again."""
@@ -141,8 +143,8 @@ class ChaosStack:
         runtime = self.field.runtime
         method = {"name": "scripts.slow_fedclip:SlowFedClip", "params": {"longest_s": 0.4}}
         shared: dict[str, Any] = {"method": method, "evaluate": {"every": 3, "final": True}}
-        one = shared | {"versions": versions[0], "rounds": {**SYNCHRONOUS, **MANY}}
-        other = shared | {"versions": versions[1], "rounds": {**ASYNCHRONOUS, **MANY}}
+        one = shared | {"versions": versions[0], "rounds": {**SYNCHRONOUS, **MANY, **PLAIN}}
+        other = shared | {"versions": versions[1], "rounds": {**ASYNCHRONOUS, **MANY, **PLAIN}}
         self.series = [
             RunSeries(self.field, runtime, "synchronous", one, self._undisturbed(one)),
             RunSeries(self.field, runtime, "asynchronous", other),
