@@ -116,7 +116,7 @@ def _only(images: Path, rounds: dict[str, object], **changes: object) -> Experim
 
 
 def test_nothing_is_shared_and_the_global_model_stays(images: Path, tmp_path: Path) -> None:
-    outcome = run(_only(images, ROUNDS, codec={"name": "fp16"}), tmp_path)
+    outcome = run(_only(images, ROUNDS), tmp_path)
     assert outcome.tensors == {ALL: {}} and outcome.report.version == 3
     held_out = outcome.report.accuracy.held_out["striped"]
     assert held_out.final == held_out.zero_shot  # version 0 of the linear head is zero-shot

@@ -283,7 +283,8 @@ def test_a_run_knows_the_seconds_and_the_loss_of_each_client(images: Path, tmp_p
 
 def test_who_is_closed_without_is_as_slow_as_it_was_waited_for(images: Path, tmp_path: Path) -> None:
     rounds = {**SYNC, **PAPER, "versions": 4, "in_flight": 3, "quorum": 1, "floor": 1}
-    outcome = run(small(images, selector=CHOICE, rounds=rounds, simulate=SLOW), tmp_path)
+    selector = {"name": "oort", "params": {"most": 2, "prefer": 0.5}}  # the run is too short for a window
+    outcome = run(small(images, selector=selector, rounds=rounds, simulate=SLOW), tmp_path)
     asked = {(e.client, e.version): e.at for e in events(outcome.events, "asked")}
     waited: dict[str, float] = {}
     for closed in events(outcome.events, "closed"):

@@ -242,7 +242,8 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def planned(images: Path, params: dict[str, Any] | None = None, **changes: Any) -> Experiment:
     public = {"name": "folder", "params": {"root": str(images)}}
-    method = {"name": "perada", "params": {"lr": 0.02, "teach_batch": 16, "steps": 20, **(params or {})}}
+    distilling = {"adapter": "gate", "teach_batch": 16, "steps": 20}  # linear heads leave nothing to distil
+    method = {"name": "perada", "params": {"lr": 0.02, **(params or distilling)}}
     return small(images, **{"method": method, "public": public, **changes})
 
 
