@@ -38,7 +38,7 @@ def folder(tmp_path_factory):
 
 
 def run(reduced, weights="vit", **changes):
-    params = {"weights": weights} | ({"reduced_decoding": True} if reduced else {})
+    params = {"weights": weights, "reduced_decoding": reduced}
     experiment = {
         "name": "large",
         "data": {"name": "folder", "params": {"root": "images"}},

@@ -17,8 +17,6 @@ from tests.support.hospitals import (
 )
 from tests.support.small_runs import events
 
-EARLIER = {"code": "client", "message": "this site needs sums of 4 or more updates (raise rounds.floor)"}
-
 
 @pytest.fixture(scope="module")
 def images(tmp_path_factory):
@@ -34,7 +32,7 @@ def undisturbed(images, tmp_path_factory):
 @pytest.mark.parametrize("kind", ["describe", "init", "evaluate", "train"])
 def test_the_others_go_on_at_once(images, tmp_path, kind, masked):
     sites = Federation(tmp_path, images, [Trouble("east", kind, 0, inf, REFUSES)])
-    outcome = sites.run(federated({"floor": 2, "versions": 2}, secure_aggregation=masked))
+    outcome = sites.run(federated({"floor": 2, "versions": 2}, secure_aggregation=masked, use_all_labels=not masked))
     assert (outcome.report.status, outcome.report.virtual_seconds) == ("finished", 0)
     assert [e.facts for e in events(outcome.events, "refused")] == [{"site": "east", "reason": REFUSES["message"]}]
     assert not events(outcome.events, "retried", "resent", "paused", "warned")
@@ -42,16 +40,23 @@ def test_the_others_go_on_at_once(images, tmp_path, kind, masked):
     assert not [task for task in sites.sent if task.base and "east" in task.task_id]
 
 
-@pytest.mark.parametrize("base", [0, 1], ids=["at the start", "a site of an earlier release"])
+@pytest.mark.slow
+def test_masked_folds_make_no_sum_of_the_two_sites_that_are_left(images, tmp_path):
+    sites = Federation(tmp_path, images, [Trouble("east", "train", 0, inf, REFUSES)])
+    report = sites.run(federated({"floor": 2, "versions": 2}, secure_aggregation=True)).report
+    assert (report.status, report.version, report.virtual_seconds) == ("failed", 0, 0)
+    assert "at least 3" in report.reason and REFUSES["message"] in report.reason
+
+
+@pytest.mark.parametrize("base", [0, 1], ids=["at the start", "in a round"])
 def test_too_few_stop_at_once_and_go_on_when_the_site_agrees(images, tmp_path, monkeypatch, undisturbed, base):
-    kind, failure = ("train", EARLIER) if base else ("describe", REFUSES)
-    sites = Federation(tmp_path, images, [Trouble("south", kind, base, inf, failure)])
+    sites = Federation(tmp_path, images, [Trouble("south", "train" if base else "describe", base, inf, REFUSES)])
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(launcher, "connect", lambda *_: sites.runtime())
     monkeypatch.setattr(launcher, "_check_locally", lambda *_: None)
     report, folder = launcher.launch(federated(), name="r", quiet=True)
     assert (report.status, report.version, report.virtual_seconds) == ("failed", base, 0)
-    assert f"south cannot take part: {failure['message']}" in report.reason
+    assert f"south cannot take part: {REFUSES['message']}" in report.reason
     assert sum(task.task_id.startswith((f"v{base}-south", "v0-describe-south")) for task in sites.sent) == 1 + base
     assert launcher.launch(None, name=None, resume="r", quiet=True)[0].status == "failed"
     sites.troubles = ()

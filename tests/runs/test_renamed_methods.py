@@ -52,7 +52,7 @@ def resolutions(method):
 
 @pytest.mark.parametrize("name", [pytest.param(n, marks=() if n in MAIN else pytest.mark.slow) for n in METHODS])
 def test_a_copy_resolves_like_the_original(name):
-    assert [text.replace(name[::-1], name) for text in resolutions(name[::-1])] == list(resolutions(name))
+    assert [re.sub(rf"\b{name[::-1]}\b", name, text) for text in resolutions(name[::-1])] == list(resolutions(name))
 
 
 @pytest.mark.parametrize("name", MAIN)

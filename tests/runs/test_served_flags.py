@@ -35,7 +35,7 @@ def test_predict_and_the_server_show_the_flags_of_a_run(tmp_path, monkeypatch):
         "data": {"params": {"root": "images"}, "partition": "by_domain"},
         "model": {"backbone": {"name": TOY}},
         "rounds": {"versions": 6, "in_flight": 2, "quorum": 2, "floor": 2},
-        "evaluate": {"error_rate": 0.1},
+        "evaluate": {"error_rate": 0.05},
     }
     result, files = (
         quorate.run({"name": "r", "method": "logistic", **asked}, verbose=False),

@@ -166,7 +166,7 @@ def test_a_masked_run_without_any_label_fails_before_an_image_is_encoded(tmp_pat
 def test_no_masked_sum_has_fewer_recorders_of_a_label_than_the_floor(of_the_fastest, waits):
     """Three of four owners make a round, unless only two of them record stars."""
     columns = {"a": FINDINGS, "b": FINDINGS, "c": FINDINGS, "d": of_the_fastest}
-    rounds = {"versions": 6, "in_flight": 4, "quorum": 3, "floor": 3, "grace_s": 0}
+    rounds = {"versions": 6, "in_flight": 4, "quorum": 3, "floor": 3, "grace_s": 0, "min_updates": 1}
     averaging = {"method": "fedavg", "rounds": rounds, "simulate": SLOW}  # logistic waits for everybody anyway
     quorate.run(simulation(columns, count=30) | MASKS | averaging, name="r", verbose=False)
     events = map(json.loads, Path("runs/r/journal.jsonl").read_text().splitlines())
@@ -179,7 +179,8 @@ def test_no_masked_sum_has_fewer_recorders_of_a_label_than_the_floor(of_the_fast
 @pytest.mark.parametrize("policy", [{"per_class": False}, {"min_count": 5}])
 def test_a_strict_site_takes_part_but_sends_no_histogram(tmp_path, policy):
     report = Hospitals(tmp_path, ALL_RECORD, {"north": policy}).run(**QUICK).report
-    assert report.ledger["north"].accepted == 4 and all(label.sensitivity for label in report.ranking.labels)
+    assert report.ledger["north"].accepted == report.version > 1
+    assert all(label.sensitivity for label in report.ranking.labels)
     assert "others" in json.dumps(results_in(tmp_path / "south"))
     sent = json.dumps(results_in(tmp_path / "north"))
     assert "others" not in sent and '"auc"' not in sent  # of its 12 test images, fewer than 5 are on one side

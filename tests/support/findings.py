@@ -20,7 +20,7 @@ from quorate.workers.execution.worker import Worker
 from tests.support.site_federation import TOY, Federation
 
 FINDINGS = ("boat", "fish", "star")
-LOGISTIC = {"objective": "multi_label", "model": {"backbone": TOY}, "method": "logistic", "use_all_labels": True}
+LOGISTIC = {"objective": "multi_label", "model": {"backbone": TOY}, "method": "logistic"}
 
 
 def draw(folder, count, seed=0, shares=(0.4, 0.4, 0.4), contrast=140):
