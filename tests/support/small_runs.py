@@ -38,6 +38,7 @@ MODES = {
         "rounds": {**FROM_INIT, "min_updates": 1, "keep_latest": True, "max_staleness": 3, "staleness": "constant"},
         "simulate": {**SLOW, "dropout": 0.1},
         "method": {"name": "fedclip", "params": {"preset": "narrow", "epochs": 1}},
+        "codec": {"name": "raw"},
     },
     "init's logistic": {
         "rounds": {**FROM_INIT, "tolerance": 0.05, "max_staleness": 20, "staleness": "constant"},
