@@ -54,10 +54,16 @@ def reopen(commits: Commits, experiment: Experiment) -> None:
 
 
 def extended(last: Commit, commits: Commits, experiment: Experiment) -> Commit:
-    """The last commit, with a setting that tells workers what has grown since."""
+    """The last commit, with a setting that tells workers what has grown since.
+
+    `pause_s` alone makes no new setting. Workers do not read it, and a stored setting may lack it.
+    """
     setting = Setting.model_validate_json(commits.blobs.get(last.setting))
-    grown = canonical(setting.model_copy(update={"experiment": _grown(setting.experiment, experiment)}))
-    return last if grown == canonical(setting) else last.model_copy(update={"setting": commits.put_setting(grown)})
+    grown = _grown(setting.experiment, experiment)
+    if grown == setting.experiment.model_copy(update={"pause_s": grown.pause_s}):
+        return last
+    stored = commits.put_setting(canonical(setting.model_copy(update={"experiment": grown})))
+    return last.model_copy(update={"setting": stored})
 
 
 def _grown(known: Experiment, asked: Experiment) -> Experiment:

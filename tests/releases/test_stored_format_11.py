@@ -157,3 +157,13 @@ def test_a_run_at_sites_ends_as_it_did_then_without_a_new_approval_or_a_second_c
     assert_says(list(map(spent, ledger)), list(map(spent, run.expected["resumed_ledger"])))
     if "private" not in name:
         assert_answers("r", run.expected["resumed_top"], str(tmp_path / IMAGE))
+
+
+def test_a_run_whose_setting_lacks_its_pause_keeps_that_setting(tmp_path, monkeypatch):
+    """Format 11 left `pause_s` out of it. A private update is only repeated for the same setting."""
+    run = open_sites("plain", tmp_path, monkeypatch)
+    stored = Path("blobs/runs/r/experiment.json")
+    stored.write_text(json.dumps(json.loads(stored.read_text()) | {"pause_s": 3600.0}))
+    outcome = run.sites.run(stored_experiment(run.sites.runtime(), "r"), watch=fail_if_paused)
+    assert outcome.report.status == "finished"
+    assert "extended" not in [event.event for event in outcome.events]
