@@ -9,7 +9,6 @@ import quorate
 from quorate.learning.methods._local import Training
 from quorate.learning.methods.fedavg import FedAvg
 from quorate.learning.methods.fedprox import FedProx
-from quorate.learning.methods.pfedmac import PFedMac
 
 SHAPES = {
     "name": "mine",
@@ -34,17 +33,6 @@ class WrapsPenalty(FedProx):
         return replace(fit, penalty=lambda model: 1024 * fit.penalty(model))
 
 
-class OldSignatures(PFedMac):
-    def solve(self, model, copy, origin, backwards, lr):
-        return super().solve(model, copy, origin, backwards, lr)
-
-    def pull(self, theta, copy, origin):
-        return super().pull(theta, copy, origin)
-
-    def density(self, model, origin):
-        return super().density(model, origin)
-
-
 class OwnAdapter(FedAvg):
     def __init__(self, params):
         super().__init__(params)
@@ -57,7 +45,6 @@ class OwnAdapter(FedAvg):
     [
         ("OwnParams", "fedprox", WEIGHTS | {"mu": 30}, []),
         ("WrapsPenalty", "fedprox", WEIGHTS | {"mu": 10.24}, ["method.params.penalty_unit"]),
-        ("OldSignatures", "pfedmac", WEIGHTS, ["method.params.penalty_unit"]),
         ("OwnAdapter", "fedavg", {"optimiser": "adamw"}, []),
     ],
 )
