@@ -87,7 +87,9 @@ def test_inner_blocks_count_and_are_named_as_the_cure(tmp_path, machine):
     machine(30 * 2 * federation.workers["north"]._resources.features(vit).backbone.dim)
     reason = federation.run(model={"backbone": vit, "inner_blocks": True}, **LOGISTIC).report.reason
     assert f"{REASON} (set model.inner_blocks: false, or " in reason
-    assert federation.run("cured", model={"backbone": vit}, **LOGISTIC).report.status == "finished"
+    assert (
+        federation.run("cured", model={"backbone": vit, "inner_blocks": False}, **LOGISTIC).report.status == "finished"
+    )
 
 
 def test_a_run_that_has_begun_goes_on(tmp_path, machine):

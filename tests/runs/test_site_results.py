@@ -48,7 +48,7 @@ def saved(outcome, parent: Path) -> str:
         {},
         {"secure_aggregation": True},
         {"evaluate": {"final": False}},
-        {"evaluate": {"every": 1, "patience": 1}, "rounds": {"versions": 9}},
+        {"evaluate": {"every": 1, "patience": 1}, "rounds": {"versions": 9, "min_updates": 1}},
         {"method": {"name": "zero_shot"}, "rounds": {"versions": 0}},
         {"rounds": {"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1}},
     ],
@@ -100,7 +100,8 @@ def test_a_site_knows_its_own_scores_also_those_that_it_withheld_and_nobody_else
     assert command("runs").stdout.splitlines()[-1].split()[:3] == ["r", "north", "2/2"]
     assert command("report", "r").stdout.splitlines()[-1].split()[:3] == ["r", "north", "2/2"]
     own = quorate.load("r", plugins=[TOY])
-    assert own.details.accuracy.final == {"north": report.accuracy.final["north"]} and own.confusion.sum() == 6
+    assert own.details.accuracy.final == {"north": report.accuracy.final["north"]}
+    assert own.confusion.sum() == 30  # cross-validation tests all images of north
     assert own.predict(IMAGE) == ["green"]
     assert "flat" not in (own.folder / "journal.jsonl").read_text()  # a folder's name would reach the model card
 

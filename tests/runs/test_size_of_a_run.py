@@ -136,7 +136,7 @@ def test_updates_that_an_invited_key_holder_cannot_take_end_the_run_before_versi
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("most", "tested"), [(60, 30), (59, 6)])
-def test_auto_is_settled_by_the_images_of_the_sites_which_never_see_it(most, tested, tmp_path, monkeypatch):
+def test_auto_is_settled_by_the_images_of_the_sites(most, tested, tmp_path, monkeypatch):
     seen, read = [], Resources.read_setting
 
     def noting(resources, ref):
@@ -153,7 +153,7 @@ def test_auto_is_settled_by_the_images_of_the_sites_which_never_see_it(most, tes
     outcome = federation.run(**AUTO | {"rounds": ROUNDS | {"versions": 3}})
     assert outcome.report.version == 3 and not any("split" in warning for warning in outcome.report.warnings)
     assert {e.facts["examples"] for e in outcome.events if e.event == "evaluated"} == {tested}
-    assert set(seen) == {True, most == 60}
+    assert set(seen) == ({"auto"} if most == 60 else {"auto", False})
 
 
 def test_a_wrong_value_for_all_labels_names_the_right_ones():

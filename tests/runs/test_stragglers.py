@@ -8,7 +8,7 @@ import pytest
 from quorate.api.functions import read
 from quorate.infra import plugins
 from quorate.infra.state_store.state import FileState
-from quorate.orchestrator.engine.core.site_status import RETURN_S
+from quorate.orchestrator.engine.core.site_status import GONE_S, RETURN_S
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import canonical
@@ -298,19 +298,27 @@ def test_a_chosen_start_s_also_holds_for_offline_sites(images, tmp_path):
     assert outcome.commit.began == 700
 
 
-@pytest.mark.parametrize(("kind", "version"), [("train", 2), pytest.param("evaluate", 3, marks=pytest.mark.slow)])
-def test_three_masked_sites_pause_for_one_and_can_be_told_to_finish(images, tmp_path, kind, version):
+def test_three_masked_sites_pause_for_one_and_can_be_told_to_finish(images, tmp_path):
     def finish(event):
         if event.event == "paused":
             assert event.facts["sites"] == ["south"]
             FileState(tmp_path / "state").flag("r", "finish")
 
     made = joint(SETTLING | {"versions": 3}, secure_aggregation=True, evaluate={"every": 1})
-    outcome = Federation(tmp_path, images, [Trouble("south", kind, version, inf)]).run(made, watch=finish)
+    outcome = Federation(tmp_path, images, [Trouble("south", "train", 2, inf)]).run(made, watch=finish)
     report = outcome.report
-    assert (report.status, report.reason, report.version) == ("finished", Stop.ON_REQUEST.words(), version)
+    assert (report.status, report.reason, report.version) == ("finished", Stop.ON_REQUEST.words(), 2)
     assert {e.facts["counted"] for e in events(outcome.events, "closed")} == {3}
-    assert report.virtual_seconds == DEADLINE_S and set(report.benefit.clients) == {"east", "north"}
+    assert report.virtual_seconds == GONE_S and set(report.benefit.clients) == {"east", "north"}
+
+
+@pytest.mark.slow
+def test_they_do_not_pause_for_one_that_only_owes_its_last_scores(images, tmp_path):
+    made = joint(SETTLING | {"versions": 3}, secure_aggregation=True, evaluate={"every": 1})
+    outcome = Federation(tmp_path, images, [Trouble("south", "evaluate", 3, inf)]).run(made)
+    report = outcome.report
+    assert (report.status, report.version, report.virtual_seconds) == ("finished", 3, RETURN_S)
+    assert not events(outcome.events, "paused") and set(report.benefit.clients) == {"east", "north"}
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""Subclasses of bundled methods that were written for 0.24 keep their results, and inherit no false warnings."""
+"""Subclasses of bundled methods train like them, and inherit no false warnings."""
 
 from dataclasses import replace
 from types import SimpleNamespace

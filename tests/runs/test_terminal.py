@@ -55,6 +55,13 @@ def test_check_run_and_report_lead_with_their_answer(type_: Type) -> None:
     assert "too few images to tell" in ran.words and "versions" in ran.output, "the panel was there"
     everything = type_("report toy --verbose")
     assert everything.lines[0] == ran.lines[0] and "mean staleness" in everything.words and not everything.overflowing
+    assert everything.words.count("too few images to tell") == 1
+
+
+@pytest.mark.slow
+def test_a_gain_on_very_few_test_images_is_unclear_and_has_no_huge_margin(type_: Type) -> None:
+    assert_short(type_("run toy.yaml --set use_all_labels=false"))
+    everything = type_("report toy --verbose")
     assert ", unclear" in everything.text and everything.words.count("too few images to tell") == 1
     assert all(float(margin) < 50 for margin in re.findall(r"± (\S+?)\)?(?:\s|,|$)", everything.text)), everything
 

@@ -61,14 +61,16 @@ def test_owners_that_know_different_classes_gain_only_on_the_images_of_the_other
     result = run("images")
     own, _, others = result.questions
     assert own["alone"] == own["joint"] == others["joint"] == 1 and others["alone"] < 0.2
-    assert [line.split(" (")[0] for line in result.verdicts] == [
+    how_scored, *answers = result.verdicts
+    assert "cross-validated" in how_scored
+    assert [line.split(" (")[0] for line in answers] == [
         "joining helped on the other owners' images",
         "too few images to tell on the owners' own images",
     ]
-    assert "or with each class counting the same" in result.verdicts[1]
+    assert "or with each class counting the same" in answers[1]
     assert "3. on the other owners" in result._repr_html_()
     monkeypatch.setattr(_questions, "_MOST_VISITING", 1)
-    assert "2 of 3 owners" in run("images", name="sample").verdicts[0]  # the one whose model travels scores none
+    assert "2 of 3 owners" in run("images", name="sample").verdicts[1]  # the one whose model travels scores none
 
 
 @pytest.mark.slow

@@ -82,7 +82,7 @@ EVERY_MODE: dict[str, dict[str, Any]] = {
     "hinge": {"rounds": {**FEDASYNC, "staleness": HINGE}, "simulate": SLOW},
 }
 PARAMS: dict[str, dict[str, Any]] = {
-    "perada": {"steps": 3, "distilled": 1}, "krum": {"hostile": 0}, "median": {"hostile": 0},
+    "perada": {"adapter": "gate", "steps": 3, "distilled": 1}, "krum": {"hostile": 0}, "median": {"hostile": 0},
     "trimmed_mean": {"hostile": 0}, "adafl": {"start": 1.0, "end": 1.0}, "oort": {"window": 1},
     "tripleplay": {"generator_steps": 3}, "feddf": {"steps": 3, "distilled": 2},
     "zoopfl": {"pretrain_versions": 1, "pretrain_epochs": 1, "latent": 4},
