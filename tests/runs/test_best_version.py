@@ -50,7 +50,7 @@ def images(tmp_path_factory):
 
 
 def peaked(images, versions=9, patience=None, **more):
-    rounds, evaluate = {**SYNC, "versions": versions}, {"every": 1, "patience": patience}
+    rounds, evaluate = {**SYNC, "versions": versions, "min_updates": 0}, {"every": 1, "patience": patience}
     return small(images, method={"name": PEAK}, rounds=rounds, evaluate=evaluate, **more)
 
 

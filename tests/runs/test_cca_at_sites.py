@@ -148,6 +148,7 @@ def test_another_validation_image_in_the_masked_sum_of_a_second_run_is_named(sit
     own, rows = table.with_stem(f"north {has_validation}"), table.with_stem("north").read_text()
     rows = rows if has_validation else rows.replace(",val", ",train")
     sites.settings["north"]["data"]["params"]["file"] = str(own)
+    sites.agreed = ("north",)  # or else the last run would pause
     own.write_text(rows)
     for name in ("first", "same"):
         assert not sites.run(joint(secure_aggregation=True), name=name).report.exposures

@@ -64,8 +64,8 @@ def test_no_score_comes_from_a_model_that_has_learned_the_image():
     assert max(mean.joint, mean.alone, mean.personal, result.details.reliability.accuracy) < 0.7
     assert sum(c.images for c in result.details.classes) == 48 and result.details.cross_validated == ("a-0", "b-0")
     assert result.details.best is None and "the scores are cross-validated" in result.verdicts[0]
-    assert (result.best.version, result.best.accuracy) == (15, result.accuracy)
-    assert quorate.load("memory@best").version == 15 and in_store(Wanted("memory", best=True)).version == 15
+    assert (result.best.version, result.best.accuracy) == (result.version, result.accuracy)
+    assert quorate.load("memory@best").version == in_store(Wanted("memory", best=True)).version == result.version
     pictures = result._pictures(True)
     assert sum(picture.is_right for picture in pictures) <= 8 and "without the fold" in pictures[0].model
 

@@ -12,7 +12,7 @@ from tests.support.small_runs import QUORUM, SLOW, SYNC, events, small
 from tests.support.tiers import Sweep
 from tests.support.toys import paint
 
-BUFFERED = {**QUORUM, "refill": "at_arrival", "max_staleness": 6}
+BUFFERED = {"versions": 8, "in_flight": 4, "quorum": 2, "floor": 1, "refill": "at_arrival", "max_staleness": 6}
 MODES: dict[str, dict[str, Any]] = {
     "synchronous": {"rounds": SYNC},
     "k of n": {"rounds": QUORUM, "simulate": {**SLOW, "dropout": 0.1}},

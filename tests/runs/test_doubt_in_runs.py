@@ -52,6 +52,7 @@ def run(backbone=TOY, **changes):
         "model": {"backbone": {"name": backbone}},
         "method": "logistic",
         "rounds": ROUNDS,
+        "use_all_labels": False,  # test_cross_validation.py has the flags of a run with folds
     }
     return quorate.run(asked | {"evaluate": {"error_rate": 0.1, "personal": True}} | changes, verbose=False)
 

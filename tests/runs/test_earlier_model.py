@@ -21,6 +21,8 @@ from tests.support.toys import experiment, paint
 
 ROUNDS = {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2}
 BRIEF = {"rounds": ROUNDS, "evaluate": {"alone": False}}
+PLAIN_SPLIT = {"use_all_labels": False}
+"""`scored` needs test images that no model has learned."""
 
 
 @pytest.fixture(autouse=True)
@@ -87,7 +89,7 @@ SLOW_CASES = [
     ({}, {"model": {"backbone": TOY, "prompts": ["a green {}"]}}, "had other prompts"),
     (method("fedavg"), method("perada", distilled=0), ""),
     (method("fedlalr", adapter="linear"), method("fedlalr", adapter="linear", shared="nothing"), ""),
-    (method("fedavg"), method("logistic"), ""),
+    (method("fedavg"), method("logistic") | PLAIN_SPLIT, ""),
     (adapter("gate"), method("fedclip", preset="paper") | {"seed": 1}, ""),
     (adapter("residual", ratio=0.9), method("fedprox"), ""),
 ]
@@ -112,14 +114,15 @@ def test_the_comparison_has_the_answers_of_predict_and_version_0_has_them_or_a_w
         assert not said and second.history[0]["accuracy"] == pytest.approx(first.accuracy)
 
 
-def vit(**params):
-    return {"backbone": {"name": "open_clip", "params": {"weights": "vit", **params}}, "inner_blocks": True}
+def vit(inner_blocks=True, **changes):
+    params = {"weights": "vit", "precision": "fp32", "reduced_decoding": False} | changes
+    return {"backbone": {"name": "open_clip", "params": params}, "inner_blocks": inner_blocks}
 
 
 @pytest.mark.slow
 def test_the_earlier_model_keeps_its_inner_blocks(scored):
     save_with_inner_blocks(Path("vit"))
-    first = run("first", method("logistic"), model=vit(), rounds=ROUNDS | {"versions": 3})
+    first = run("first", method("logistic") | PLAIN_SPLIT, model=vit(), rounds=ROUNDS | {"versions": 3})
     run("second", method("fedavg"), model=vit(), start_from="first")
     assert_as_predicted(scored, first)
 
@@ -135,8 +138,9 @@ def test_the_earlier_model_keeps_its_inner_blocks(scored):
 )
 def test_the_earlier_model_is_not_scored_on_other_features(scored, name, params, reason):
     save_with_inner_blocks(Path("vit"))
-    first = run("first", adapter(name), model=vit())
-    second = run("second", adapter(name), model=vit(**params), start_from="first").details
+    inner_blocks = name == "linear"
+    first = run("first", adapter(name), model=vit(inner_blocks))
+    second = run("second", adapter(name), model=vit(inner_blocks, **params), start_from="first").details
     if reason:
         assert not scored and second.change.mean is None and reason in second.change.not_asked
         assert reason in on_version_0(second.warnings)[0]
