@@ -61,6 +61,7 @@ def test_another_run_of_the_same_name_gives_no_sums_and_the_head_must_do(first, 
         quorate.run(other, name="first", verbose=False)
         second = quorate.run(new, start_from=copy, verbose=False)
     assert fewest_found(second) >= 7
+    assert second.version == 20 and second.accuracy > 0.9, "the model seems to settle while it hardly finds amber"
     assert said(second.details.warnings).startswith("the store has no sums of that run")
 
 

@@ -97,12 +97,17 @@ def included(server: Tensors, grams: admm.Parts) -> tuple[Tensors, admm.Parts]:
     return sums, grams
 
 
+def are_guessed(server: Tensors) -> bool:
+    """Whether there are stand-ins, and their means rest on a guess."""
+    return LABELS in server and GUESSED_MEANS in server
+
+
 def cautious(sums: Tensors, solver: admm.Solver) -> Tensors:
     """The sums with scores by which only the strongest penalty can win, if the stand-ins rest on a guess.
 
     Weaker ones learn the errors of the guess, and no validation image shows that.
     """
-    if LABELS not in sums or GUESSED_MEANS not in sums:
+    if not are_guessed(sums):
         return sums
     strongest = max((penalty.plain, prior) for penalty, prior in solver.grid)
     is_other = torch.tensor([(penalty.plain, prior) != strongest for penalty, prior in solver.grid * solver.models])

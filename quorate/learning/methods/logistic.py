@@ -263,7 +263,11 @@ class Logistic(Method):
         """How far the average candidate has turned, in the solver where that is most. No score has a part in it.
 
         The candidates of version 0 are their priors. One that is zero has no direction, and does not count.
+        With guessed stand-ins it is the largest possible change, so that the run makes all its versions: the
+        candidates then turn little while the classes still trade places.
         """
+        if stand_ins.are_guessed(after.server):
+            return 1.0
         old, new = ModelTensors(before.tensors[ALL]), ModelTensors(after.tensors[ALL])
         grams = self._grams.of(after.server, new.widths)
         changes, is_first = [], START not in before.server
