@@ -50,7 +50,7 @@ def test_a_site_that_returns_in_time_trains_and_is_scored(name, sites):
     outcome, seen = away(sites, IN_TIME_S, RUNS[name])
     report, delivered = outcome.report, events(seen, "delivered")[0]
     assert delivered.at < 15 and delivered.version < report.version
-    assert report.ledger["south"].accepted + report.ledger["south"].late >= 3
+    assert report.ledger["south"].accepted + report.ledger["south"].late >= joint(**RUNS[name]).rounds.min_updates
     assert "south" in events(seen, "closed")[-1].facts["weights"]
     assert None not in report.accuracy.final.values()
 

@@ -193,7 +193,7 @@ def test_another_method_is_calibrated_and_says_that_it_has_no_flag():
 
 @pytest.mark.slow
 def test_python_the_export_and_onnx_give_the_same_flags(monkeypatch, capsys):
-    result = run("tiny", evaluate={"error_rate": 0.2})
+    result = run("tiny", evaluate={"error_rate": 0.2, "personal": False})
     files = [Path("black.png"), *sorted(Path("images/a").glob("*/1?.png"))]
     expected = [[answer[name] for answer in result.answers(files)] for name in ("unfamiliar", "unsure")]
     assert expected[0][0] and all(0 < sum(flags) < len(files) for flags in expected)

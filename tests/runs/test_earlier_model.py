@@ -195,10 +195,10 @@ def test_check_says_beforehand_that_personal_models_are_not_compared():
 
 @pytest.mark.slow
 def test_a_model_for_visitors_keeps_its_share_of_zero_shot(scored):
-    first = run("first", method("logistic"), model={"backbone": TOY, "zero_shot_for_visitors": 0.5})
+    first = run("first", method("logistic") | PLAIN_SPLIT, model={"backbone": TOY, "zero_shot_for_visitors": 0.5})
     mixed = of_group(read_adapter(first.adapter_file), "visitors")
     Path("mixed.safetensors").write_bytes(serialise(mixed.facts, mixed.tensors))
-    second = run("second", method("logistic"), start_from="mixed.safetensors")
+    second = run("second", method("logistic") | PLAIN_SPLIT, start_from="mixed.safetensors")
     assert_as_predicted(scored, quorate.load("first", group="visitors", plugins=[TOY]))
     assert "mixed with zero-shot" in on_version_0(second.details.warnings)[0]
 

@@ -13,6 +13,9 @@ from tests.support.embedded import run
 from tests.support.small_runs import QUORUM, SLOW, SYNC, events, small
 from tests.support.toys import paint
 
+NOBODY_AWAITED = {"min_updates": 0, "keep_latest": False}
+"""By default, a run of few versions waits for its slow owners, and keeps their latest updates."""
+
 
 @pytest.fixture(scope="module")
 def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
@@ -59,7 +62,7 @@ def test_a_second_run_encodes_nothing_and_ends_in_the_same_bytes(images: Path, t
 
 
 def test_stragglers_are_closed_without_and_count_late(images: Path, tmp_path: Path) -> None:
-    outcome = run(small(images, rounds=QUORUM, simulate=SLOW, seed=3), tmp_path)
+    outcome = run(small(images, rounds=QUORUM | NOBODY_AWAITED, simulate=SLOW, seed=3), tmp_path)
     report = outcome.report
     assert report.version == 8
     assert report.closed_without, "with sigma 1.2 somebody is slower than the grace of 0.2 s"
@@ -94,7 +97,7 @@ def test_fedbuff_is_only_numbers_and_its_staleness_settles(images: Path, tmp_pat
 def test_fedasync_is_only_numbers(images: Path, tmp_path: Path) -> None:
     rounds = {"versions": 12, "in_flight": 3, "quorum": 1, "floor": 1, "refill": "at_arrival", "max_staleness": 10,
               "apply": "mix", "server_lr": 0.6}  # fmt: skip
-    outcome = run(small(images, rounds=rounds, simulate=SLOW), tmp_path)
+    outcome = run(small(images, rounds=rounds | NOBODY_AWAITED, simulate=SLOW), tmp_path)
     assert outcome.report.version == 12
     assert all(e.facts["counted"] == 1 for e in events(outcome.events, "closed"))
 
@@ -123,7 +126,7 @@ def test_a_client_whose_numbers_are_not_finite_is_refused_and_the_run_goes_on(im
 
 
 def test_a_method_that_does_not_train_ends_at_version_zero(images: Path, tmp_path: Path) -> None:
-    report = run(small(images, method={"name": "zero_shot"}), tmp_path).report
+    report = run(small(images, method={"name": "zero_shot"}, rounds={}), tmp_path).report
     assert (report.status, report.version, report.bytes_up) == ("finished", 0, 0)
     assert report.accuracy.final == report.accuracy.zero_shot
 
@@ -144,7 +147,7 @@ def test_what_a_run_leaves_says_what_it_is(images: Path, tmp_path: Path) -> None
 
 
 def test_nothing_orphaned_remains_in_the_store(images: Path, tmp_path: Path) -> None:
-    last = run(small(images, rounds=QUORUM, simulate=SLOW, codec={"name": "fp16"}), tmp_path).commit
+    last = run(small(images, rounds=QUORUM | NOBODY_AWAITED, simulate=SLOW, codec={"name": "fp16"}), tmp_path).commit
     assert last is not None
     waiting = {h.manifest.task_id for h in last.held} & {task.task_id for task in (*last.open, *last.expired)}
     kept = [p for p in (tmp_path / "blobs" / "runs" / "r").rglob("*") if p.is_file()]

@@ -105,7 +105,7 @@ def test_each_image_is_encoded_first_and_only_by_the_backbones_that_it_needs(
     make_slow(monkeypatch, slow)
     images = {"root": str(paint(tmp_path / "images", per_class=5))}
     adapters = {"all": {}, "other": {"backbone": OTHER, "clients": ["noisy-0"]}}
-    params = {"steps": 1} if method == "feddf" else {"images": 2, "side": 8, "digest_epochs": 0}
+    params = {"steps": 1} if method == "feddf" else {"images": 2, "side": 8, "digest_epochs": 1}
     run(
         data={"params": images, "hold_out": ["striped"], "partition": "by_domain"},
         public=public(tmp_path / "public"),

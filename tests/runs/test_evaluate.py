@@ -38,7 +38,8 @@ def paint(folder, seed, count=20, classes=COLOURS, noise=70):
 
 def experiment(name, data, **changes):
     rounds = {"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1}
-    return {"name": name, "data": data, "model": TOY, "method": "logistic", "rounds": rounds, **changes}
+    asked = {"name": name, "data": data, "model": TOY, "method": "logistic", "rounds": rounds}
+    return asked | {"use_all_labels": False} | changes  # so that the model has not seen all images
 
 
 @pytest.fixture(scope="module")

@@ -102,8 +102,9 @@ def test_sites_score_all_their_images_as_they_would_themselves_and_send_no_updat
 
 @pytest.mark.slow
 def test_a_site_leaves_out_the_images_that_the_model_has_learned_from(connect, tmp_path):
-    outcome = connect().run("joint", method={"name": "logistic"})
-    folder = run_folder.save(outcome, experiment(sites=("north", "south"), method={"name": "logistic"}))
+    with_test_images = {"method": {"name": "logistic"}, "use_all_labels": False}
+    outcome = connect().run("joint", **with_test_images)
+    folder = run_folder.save(outcome, experiment(sites=("north", "south"), **with_test_images))
     new = paint(tmp_path / "new", domains=("a", "b"), per_class=3) / "b"
     shutil.copytree(new, "north/images/later")
     for _ in range(2):  # an evaluation does not change what the next one scores

@@ -20,7 +20,12 @@ from quorate.orchestrator.experiment.shipped import shipped_files
 from tests.support.toys import paint, table
 
 IMAGE = "images/flat/blue/000.png"
-SHORTER = {"tripleplay": {"method": {"params": {"generator_steps": 1, "epochs": 1}}}}
+SHORTER = {
+    "tripleplay": {"method": {"params": {"generator_steps": 1, "epochs": 1}}},
+    "fedmd": {"method": {"params": {"digest_epochs": 0}}},
+    "perada": {"method": {"params": {"distilled": 0}}},
+}
+"""In one version without late owners, FedMD and PerAda have nothing to distil."""
 REPEATS = ("adafl", "ca2fl", "oort", "domainnet", "office_home", "pacs_folder", "vlcs", "shapes", "synchronous", "lora")
 """These train the same model as `robust`, `pacs`, `demo` or the adapter `lora`. test_shipped_examples.py runs them."""
 
