@@ -98,7 +98,8 @@ def test_killed_at_each_step_a_run_ends_as_if_undisturbed(
     made = in_mode(images, EVERY_MODE[mode])
     alone = Steps()
     undisturbed = facts(lives(made, tmp_path / "alone", alone))
-    assert set(alone.seen) >= TABLE
+    lacking = {"upload private"} if mode == "init's fedclip" else set()  # its lossless codec keeps no residual
+    assert TABLE - set(alone.seen) == lacking
     points = [
         (alone.middle(kind), after)
         for kind in sorted(set(alone.seen))

@@ -147,7 +147,7 @@ def test_the_largest_owner_is_named_and_personal_models_do_not_hide_the_joint_on
                 Image.fromarray(pixels.clip(0, 255).astype("u1")).save(f"images/{owner}/{name}/{i}.png")
     said = run(TOY, {"name": "by_domain"}, evaluate={"personal": True}).verdicts
     assert said[0] == "the labels of big contradict those of north, south: blue and red seem to be exchanged"
-    assert "the joint model is far worse than the owners' own at south, north" in said
+    assert "the joint model is far worse than the owners' own at north, south" in said
 
 
 def test_a_run_warns_of_a_class_of_one_site_and_the_line_that_it_names_mends_that(tmp_path):

@@ -142,7 +142,11 @@ def test_a_site_without_test_images_is_named_with_the_cause_if_it_gives_one(tmp_
 @pytest.mark.slow
 def test_a_run_whose_sites_keep_their_scores_says_so(tmp_path):
     privacy = {"epsilon": 8, "unit": "image"}
-    report = Federation(tmp_path).run(privacy=privacy, method={"name": "clipped_logistic"}).report
+    report = (
+        Federation(tmp_path)
+        .run(privacy=privacy, method={"name": "clipped_logistic"}, evaluate={"noisy_scores": False})
+        .report
+    )
     assert next(short_report.result(report)).endswith("but privacy keeps its scores at the sites.")
 
 

@@ -133,7 +133,8 @@ def test_a_run_that_ends_early_withdraws_all_its_tasks(images, tmp_path, kind, e
 
 
 def test_a_loop_that_crashes_and_starts_again_withdraws_no_open_task(images, tmp_path):
-    sites, made = Withdrawing(tmp_path, images, [Trouble("south", "train", 1, 30)]), joint(versions=3, max_staleness=3)
+    sites = Withdrawing(tmp_path, images, [Trouble("south", "train", 1, 30)])
+    made = joint(versions=3, max_staleness=3, **BY_DEADLINE)
     sites.stop_at(made, 2)
     assert sites.queues["south"] and not sites.withdrawn
     sites.run(made)
