@@ -55,7 +55,7 @@ def images_tested(result):
     [
         (FOLDS | {"evaluate": {"personal": True}}, 24),
         ({"method": "logistic", "evaluate": {"thresholds": True, "patience": 2}}, 12),
-        ({"method": "logistic", "evaluate": {"personal": True}}, 12),
+        ({"method": "logistic", "use_all_labels": False, "evaluate": {"personal": True}}, 12),
         ({"method": "fedavg", "evaluate": {"test_share": 0.2}}, 24),
     ],
     ids=str,
@@ -73,7 +73,7 @@ def test_chosen_images_with_wrong_labels_appear_in_no_score(changes, tested):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "validating"),
-    [(FOLDS, {2, 3}), ({"method": "fedavg", "evaluate": {"test_share": 0.2}}, {0})],
+    [(FOLDS | {"evaluate": {"personal": False}}, {2, 3}), ({"method": "fedavg", "evaluate": {"test_share": 0.2}}, {0})],
     ids=["folds", "no validation images"],
 )
 def test_an_own_model_learns_from_chosen_images_and_never_validates_on_them(changes, validating, monkeypatch):
