@@ -89,7 +89,7 @@ def ran(folder: Path, name: str, method: dict[str, object], backbone: dict[str, 
     changes = {
         "method": method,
         "model": {"backbone": backbone},
-        "rounds": ROUNDS,
+        "rounds": {} if method["name"] == "zero_shot" else ROUNDS,
         "evaluate": {"every": 0, "alone": False},
     }
     asked = experiment(folder / "images", **changes)
@@ -177,8 +177,7 @@ def test_it_holds_what_is_listed_and_no_path_of_this_machine(folder: Path, mini:
     backbone = {"backbone/open_clip_config.json", "backbone/open_clip_model.safetensors", "backbone/fingerprints"}
     parts = ("__init__", "bit_depth", "dicom", "dicom_compression", "dicom_display", "image_transform", "other_formats")
     parts += ("jpeg_reduction",)
-    assert held == {
-        "README.md",
+    model = {
         "adapter.pt2",
         "adapter.safetensors",
         "config.json",
@@ -186,8 +185,8 @@ def test_it_holds_what_is_listed_and_no_path_of_this_machine(folder: Path, mini:
         "load.py",
         *(f"decoding/{name}.py" for name in parts),
         "decoding/folder_walk.py",
-        *backbone,
     }
+    assert held == {"README.md"} | model | backbone | {f"visitors/{name}" for name in model}
     for path in made.rglob("*.*"):
         assert path.is_dir() or not any(str(p).encode() in path.read_bytes() for p in (folder, ROOT)), path
     config = json.loads((made / "config.json").read_text())
