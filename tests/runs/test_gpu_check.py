@@ -56,7 +56,7 @@ def test_the_command_reports_on_a_healthy_gpu_and_writes_no_file(tmp_path: Path,
     monkeypatch.chdir(home)
     env = {"PYTHONPATH": f"{tmp_path}:{ROOT}", "QUORATE_DEVICE": "auto", "QUORATE_CACHE": str(home), "HOME": str(home)}
     env |= {f"QUORATE_{name}_FILE": "not made yet" for name in ("REDIS_PASSWORD", "WORKER_KEY", "S3_ACCESS_KEY")}
-    done = CliRunner().invoke(check, ["--gpu", "demo"], env=env, catch_exceptions=False)
+    done = CliRunner().invoke(check, ["--gpu", "--set", "model.backbone=small"], env=env, catch_exceptions=False)
     assert done.exit_code == 0 and "simulated, sm_75" in done.stdout and "The GPU works" in done.stdout
     rows = re.findall(r"(?m)^(.+?) +[\d,.]+ \w+/s +\d+ MB +[\d.]+% +ok$", done.stdout)
     assert rows == ["images in fp32", "texts in fp32", "fedclip", "fedclip, narrow", "logistic", "LoRA", "method lora"]

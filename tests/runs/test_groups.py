@@ -116,7 +116,7 @@ def test_a_group_that_waits_for_a_slot_does_not_use_its_deadline_up(images: Path
 
 
 def test_an_update_under_way_when_its_client_is_moved_is_rejected(images: Path, tmp_path: Path) -> None:
-    found, rounds = set(), {**FEDBUFF, "versions": 6}
+    found, rounds = set(), {**FEDBUFF, "versions": 6, "min_updates": 0}  # no round waits for the client
     for seed in (1, 4):  # in which the second merge comes while the client is at work
         outcome = run(halves(images, moves={2: "noisy-0"}, rounds=rounds, seed=seed), tmp_path / str(seed))
         moved = [e for e in events(outcome.events, "rejected") if e.facts["reason"] == "moved"]

@@ -59,9 +59,9 @@ def notes(folder: Path, experiment: str, overrides: Sequence[str]) -> Iterator[N
 
 
 def _default_experiment(folder: Path) -> Path:
-    """A file with the backbone that `quorate init` chooses for photographs."""
+    """A file with the backbone that `quorate init` chooses for photographs. It has a site, so no data are read."""
     model = {"backbone": {"name": pinned(), "params": {"precision": "auto"}}, "inner_blocks": True}
-    document = {"name": "check", "data": {"name": "shapes"}, "model": model, "method": "logistic"}
+    document = {"name": "check", "sites": ["check"], "model": model, "method": "logistic"}
     file = folder / "default.yaml"
     file.write_text(json.dumps(document), encoding="utf-8")
     return file
