@@ -23,6 +23,8 @@ from tests.support.site_federation import command
 from tests.support.toys import COLOURS
 
 PLUGIN = ("--plugin", TOY)
+PLAIN = {"use_all_labels": False, "evaluate": {"personal": False}}
+"""Leaves images that the model has not seen, and no note on personal models, whose advice depends on the caller."""
 
 
 def paint(folder, seed, count=20, classes=COLOURS, noise=70):
@@ -39,7 +41,7 @@ def paint(folder, seed, count=20, classes=COLOURS, noise=70):
 def experiment(name, data, **changes):
     rounds = {"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1}
     asked = {"name": name, "data": data, "model": TOY, "method": "logistic", "rounds": rounds}
-    return asked | {"use_all_labels": False} | changes  # so that the model has not seen all images
+    return asked | PLAIN | changes
 
 
 @pytest.fixture(scope="module")
@@ -49,8 +51,7 @@ def home(tmp_path_factory):
     paint(folder / "later", 1)
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
-        first = experiment("first", {"params": {"root": paint(folder / "first", 0)}})
-        quorate.run(first, evaluate={"personal": False}, verbose=False)  # Python spells the note on them differently
+        quorate.run(experiment("first", {"params": {"root": paint(folder / "first", 0)}}), verbose=False)
     return folder
 
 

@@ -23,7 +23,7 @@ IMAGE = "images/flat/blue/000.png"
 SHORTER = {
     "tripleplay": {"method": {"params": {"generator_steps": 1, "epochs": 1}}},
     "fedmd": {"method": {"params": {"digest_epochs": 0}}},
-    "perada": {"method": {"params": {"distilled": 0}}},
+    "perada": {"method": {"params": {"distilled": 0}}, "public": None},
 }
 """In one version without late owners, FedMD and PerAda have nothing to distil."""
 REPEATS = ("adafl", "ca2fl", "oort", "domainnet", "office_home", "pacs_folder", "vlcs", "shapes", "synchronous", "lora")
@@ -71,7 +71,7 @@ def test_an_adapter_is_exported(adapter: str, tmp_path: Path, monkeypatch: pytes
 
 @pytest.mark.parametrize("example", [name for name in shipped_files() if name not in REPEATS])
 def test_an_example_is_exported(example: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    result = quorate.run(example, verbose=False, **shortened(example), **SHORTER.get(example, {}))
+    result = quorate.run(example, verbose=False, **shortened(example) | SHORTER.get(example, {}))
     if plan(read(example, None, {})).method.traits.groups:
         result = quorate.load(result.name, client="owner-0")
     check_export(result, tmp_path / "export", monkeypatch)

@@ -18,7 +18,7 @@ from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Task
 from tests.support.embedded import ignore, run, runtime
 from tests.support.run_audit import whole
-from tests.support.small_runs import QUORUM, SLOW, SYNC, events, small
+from tests.support.small_runs import SLOW, SYNC, events, small
 from tests.support.stage import Stage
 from tests.support.toys import paint
 
@@ -89,7 +89,7 @@ def test_the_time_in_which_the_loop_stores_a_model_is_not_taken_from_its_clients
 
 @pytest.mark.parametrize("refill", ["at_close", "at_arrival"])
 def test_only_free_clients_are_asked_whatever_a_selector_returns(images: Path, tmp_path: Path, refill: str) -> None:
-    rounds = {**QUORUM, "in_flight": 3, "versions": 5, "refill": refill}
+    rounds = {"versions": 5, "in_flight": 3, "quorum": 2, "floor": 1, "min_updates": 0, "refill": refill}
     made = small(images, rounds=rounds, simulate=SLOW, selector={"name": "tests.runs.test_guarantees:Rubbish"})
     outcome = run(made, tmp_path)  # the audit sees that nobody was asked twice, and never more than in_flight
     assert outcome.report.version == 5
@@ -128,7 +128,7 @@ def test_an_evaluation_that_never_answers_delays_no_version_and_ends_as_null(ima
 
 
 def test_over_selection_closes_at_the_quorum_and_gives_the_rest_up(images: Path, tmp_path: Path) -> None:
-    rounds = {**SYNC, "versions": 4, "quorum": 3, "floor": 3}  # four are asked, three are waited for
+    rounds = {**SYNC, "versions": 4, "quorum": 3, "floor": 3, "min_updates": 0}  # four are asked, three are waited for
     outcome = run(small(images, rounds=rounds, simulate=SLOW), tmp_path)
     assert [e.facts["counted"] for e in events(outcome.events, "closed")] == [3, 3, 3, 3]
     assert all(len(e.facts["without"]) == 1 for e in events(outcome.events, "closed"))

@@ -149,9 +149,10 @@ def test_the_model_for_visitors_is_not_promised_a_flag_by_a_new_run(wide):
     assert "(that needs the main model; the one for visitors never has it)" in said.stderr
 
 
-def test_masks_give_the_same_model(wide):
-    masked = run(secure_aggregation=True, rounds=EQUAL_STEPS)
-    np.testing.assert_allclose(masked.predict_proba(files("flat")), wide.predict_proba(files("flat")), atol=1e-3)
+def test_masks_give_the_same_model():
+    changes = {"rounds": EQUAL_STEPS, "use_all_labels": False}  # with masks, two owners have no folds
+    plain, masked = run(**changes), run(secure_aggregation=True, **changes)
+    np.testing.assert_allclose(masked.predict_proba(files("flat")), plain.predict_proba(files("flat")), atol=1e-3)
 
 
 def test_a_run_starts_from_a_model_with_or_without_statistics(wide, narrow):
