@@ -38,7 +38,9 @@ class Blocking:
         self.root = params.root
 
     def images(self, cache: Path) -> Images:
-        """The images, once they may be seen."""
+        """The images, once they may be seen. A process with the variable NOT_BLOCKED sees them at once."""
+        if "NOT_BLOCKED" in os.environ:
+            return read_folder(self.root)
         part = self.root.with_suffix(".part")
         part.write_text(str(os.getpid()))
         part.replace(self.root.with_suffix(".pid"))  # whoever sees it reads all of it

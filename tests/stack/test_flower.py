@@ -85,6 +85,7 @@ def run_demo(folder: Path, stack: Stack) -> None:
     (folder / "shapes.yaml").write_text(yaml.safe_dump(asked))
     few = ["--set", f"rounds.versions={VERSIONS}"]
     few += ["--set", "simulate.dropout=0"]  # else rounds would wait a minute each for those who never answer
+    env["NOT_BLOCKED"] = "1"  # the command counts the owners before it asks a worker
     with (folder / "run").open("wb") as out:
         run = Forked([*CLI, "run", "shapes.yaml", "--name", "demo", *few], env, folder, out, out)
     try:

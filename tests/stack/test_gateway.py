@@ -101,7 +101,7 @@ def after_a_run(coordinator: Coordinator) -> Coordinator:
     write_site_images(coordinator.root / "west/images", seed=1)
     (coordinator.root / "west/site.yaml").write_text("data: {name: folder, params: {root: images}}\n")
     env = f"export SSL_CERT_FILE={coordinator.keys / 'gateway/ca.pem'}; . ./west.env"
-    ready(coordinator.keep_running(f"{env} && exec quorate worker --site west --data site.yaml", "west"))
+    ready(coordinator.keep_running(f"{env} && quorate worker --site west --data site.yaml", "west"))
     (coordinator.root / "coordinator/joint.yaml").write_text(EXPERIMENT)
     coordinator.type("quorate submit joint.yaml")
     coordinator.type("quorate watch joint")

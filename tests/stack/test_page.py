@@ -83,7 +83,8 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def file(folder: Path) -> Path:
-    return written(folder, "shapes", "--set", "evaluate.personal=true")
+    """With `min_updates`, so few versions would wait for every owner, and no update would be late."""
+    return written(folder, "shapes", "--set", "evaluate.personal=true", "--set", "rounds.min_updates=0")
 
 
 @dataclass
