@@ -191,7 +191,8 @@ def _check_counts(draft: Draft, owners: int) -> Iterator[Conflict | Note]:
     """A site counts as one owner, unless `in_flight` is written."""
     e, rounds = draft.experiment, draft.experiment.rounds
     is_counted = draft.is_written("rounds.in_flight")
-    if owners and not (e.sites and is_counted):
+    is_consistent = not any(rounds.conflicts())  # or else the same mistake would get two lines
+    if owners and is_consistent and not (e.sites and is_counted):
         yield from _too_few_owners(draft, owners)
     if not (owners or is_counted):
         yield Note(

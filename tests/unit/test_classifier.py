@@ -51,7 +51,8 @@ LORA = {"name": "fedavg", "params": {"adapter": "lora", "lr": 0.01}}
 def test_it_is_as_accurate_on_each_owners_images_as_the_report_says(
     images: Path, tmp_path: Path, method: dict[str, object]
 ) -> None:
-    asked = experiment(images, rounds=ROUNDS, method=method, codec={"name": "fp16"})
+    training = {} if method["name"] == "zero_shot" else {"rounds": ROUNDS, "codec": {"name": "fp16"}}
+    asked = experiment(images, method=method, **training)
     outcome = embedded.run(asked, tmp_path)
     folder = run_folder.save(outcome, asked, tmp_path / "runs")
     made = classifier(read_adapter(folder / "adapter.safetensors"), tmp_path / "other cache", TOY)

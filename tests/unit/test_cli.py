@@ -370,7 +370,7 @@ def test_the_demo_is_a_run_that_needs_no_file(quorate: Quorate, file: Path) -> N
 
 def test_a_second_run_of_a_long_name_gets_a_name_too(quorate: Quorate, quick: Path) -> None:
     (quick.parent / "runs" / ("b" * 64)).mkdir(parents=True)
-    said = quorate("run", str(quick), "--json", "--set", f"name={'b' * 64}", "--set", "method.name=zero_shot")
+    said = quorate("run", str(quick), "--json", "--set", f"name={'b' * 64}")
     assert said.code == 0, said.err
     name = Report.model_validate_json(said.out).run
     assert name.endswith("-2") and len(name) <= 64
@@ -474,7 +474,7 @@ def test_seeds_of_a_run_that_fails_end_with_1_and_no_interval(quorate: Quorate, 
 
 
 def test_seeds_do_not_mix_with_what_another_experiment_left(quorate: Quorate, file: Path) -> None:
-    assert quorate("run", str(file), "--seeds", "0", "--set", "method.name=zero_shot").code == 0
+    assert quorate("run", str(file), "--seeds", "0", "--set", "method.name=fedavg").code == 0
     _mistake(quorate("run", str(file), "--seeds", "0..1"), "runs/toy-s0 belongs to another experiment", "--name")
     assert not (file.parent / "runs" / "toy-s1").exists(), "nothing has run"
     for damaged in (b"name: [", b"\xff\xfe", b""):

@@ -49,9 +49,9 @@ def test_each_domain_is_an_owner_and_the_file_runs(folder: Path) -> None:
 
 def test_all_labels_are_used_unless_the_set_is_large(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     paint(folder / "few", per_class=4)
-    assert quorate.init("few", verbose=False)["use_all_labels"] is True
+    assert read(quorate.init("few", verbose=False), None, {}).use_all_labels is True
     monkeypatch.setattr("quorate.orchestrator.experiment.fold_rules.MOST_CROSS_VALIDATED", 35)
-    assert quorate.init("few", verbose=False)["use_all_labels"] is False
+    assert read(quorate.init("few", verbose=False), None, {}).use_all_labels is False
 
 
 def test_parameters_of_fedclip_do_not_change_the_proposed_method(folder: Path) -> None:
