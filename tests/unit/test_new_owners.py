@@ -3,6 +3,7 @@
 import pytest
 
 import quorate
+from quorate.api.functions import read
 from quorate.orchestrator.outcome import new_owners
 from quorate.reports import short_report
 from quorate.schemas.from_events.evaluations import Evaluations
@@ -65,10 +66,10 @@ def test_init_mixes_only_where_that_was_measured(tmp_path, monkeypatch):
     table("tags.csv", "path,labels", "data/{o}/house/{i}.png,house;tree", "data/{o}/tree/{i}.png,tree")
 
     def share(images="data", **options):
-        return quorate.init(images, verbose=False, **options)["model"].get("zero_shot_for_visitors")
+        return read(quorate.init(images, verbose=False, **options), None, {}).model.zero_shot_for_visitors
 
     assert (share(), share(method="fedclip")) == (0.5, 0.75)
-    assert share(backbone="tiny") is share(method="ridge") is share("tags.csv") is None
+    assert share(backbone="tiny") == share(method="ridge") == share("tags.csv") == 0
 
 
 def test_a_held_out_owner_of_three_images_gets_a_caveat_and_no_verdict():
