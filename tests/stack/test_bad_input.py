@@ -129,14 +129,15 @@ def _quorate(*arguments: str, env: dict[str, str], cwd: Path, status: int | None
 
 @pytest.fixture
 def file(tmp_path: Path) -> Path:
-    (tmp_path / "x.yaml").write_text("name: x\ndata: {name: shapes}\nmethod: {name: fedclip}\n")
+    (tmp_path / "x.yaml").write_text("name: x\ndata: {name: shapes}\nmodel: tiny\nmethod: {name: fedclip}\n")
     return tmp_path / "x.yaml"
 
 
 def test_a_run_for_which_nobody_works_ends_as_failed_and_says_how_many_wait(
     redis_server: Redis, s3_server: S3, tmp_path: Path
 ) -> None:
-    (tmp_path / "x.yaml").write_text("{name: x, sites: [nobody, no-one], method: fedclip, start_s: 1, pause_s: 0}")
+    asked = "{name: x, sites: [nobody, no-one], model: tiny, method: fedclip, start_s: 1, pause_s: 0}"
+    (tmp_path / "x.yaml").write_text(asked)
     env = {**os.environ, "PYTHONPATH": str(ROOT), **environment(redis_server, s3_server, tmp_path / "cache")}
     command = [*CLI, "run", "x.yaml", "--name", f"idle-{time.time_ns()}", "--json"]
     done = fork_server.run(command, env=env, cwd=tmp_path)
