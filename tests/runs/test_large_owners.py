@@ -58,7 +58,9 @@ def test_rows_in_float16_give_the_bits_of_features_in_float32():
 
 def test_logistic_sends_the_same_bits_for_either_form_and_on_any_number_of_threads(monkeypatch, threads):
     monkeypatch.setattr(admm, "CHUNK", 64)
-    setting = replace(toys.setting(toys.experiment(use_all_labels=True)), statistics=WIDTHS[1:])
+    setting = replace(
+        toys.setting(toys.experiment(method={"name": "logistic"}, use_all_labels=True)), statistics=WIDTHS[1:]
+    )
     method, train, val = Logistic(Logistic.Params()), stored(300, 1), stored(100, 2)
 
     def second_update(form, count):

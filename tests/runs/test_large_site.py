@@ -66,7 +66,8 @@ def test_a_large_site_counts_in_every_version_and_gets_its_verdict(images, tmp_p
 
     sites.seconds["south"] = 0
     outcome = sites.run(joint(versions=5, min_updates=1), watch=slow_down)
-    assert outcome.report.ledger["south"].accepted == 5 and not events(outcome.events, "lost", "unevaluated")
+    assert outcome.report.ledger["south"].accepted == outcome.report.version > 1
+    assert not events(outcome.events, "lost", "unevaluated")
     assert outcome.report.benefit.clients["south"].personal is not None
     assert {(site, task.deadline_s) for site, task in sites.done if task.clients} == {
         ("east", 600), ("north", 600), ("south", 1350),
@@ -76,7 +77,7 @@ def test_a_large_site_counts_in_every_version_and_gets_its_verdict(images, tmp_p
 @pytest.mark.slow
 def test_without_min_updates_only_the_last_evaluation_gets_more_time(images, tmp_path):
     sites = Federation(tmp_path, images)
-    sites.run(joint(versions=2))
+    sites.run(joint(versions=2, min_updates=0))
     longer = {(site, task.kind, task.base) for site, task in sites.done if task.deadline_s > 60}
     assert longer == {(site, "evaluate", 2) for site in SITES}
 

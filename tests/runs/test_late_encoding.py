@@ -55,7 +55,7 @@ def test_a_run_pauses_for_a_site_that_still_encodes(
     images: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(encoding, "encodes_first", lambda _: False)  # as with workers that do not know such tasks
-    made = federated({"versions": 1, "retries": 0})
+    made = federated({"versions": 1, "retries": 0, "min_updates": 0})
     expected = Federation(tmp_path / "in-time", images).run(made).report
     hurry(monkeypatch)
     outcome = Federation(tmp_path / "slow", images).run(made)

@@ -27,7 +27,7 @@ def test_a_late_site_is_asked_and_evaluated_from_its_joining_on(images: Path, tm
     assert (joined.version, joined.facts["site"]) == (2, "late")
     assert list(joined.facts["clients"]) == ["late.noisy-0", "late.striped-0"]
     share = outcome.report.ledger
-    assert (share["early.flat-0"].accepted, share["late.noisy-0"].accepted) == (6, 3)  # versions 4, 5 and 6
+    assert (share["early.flat-0"].accepted, share["late.noisy-0"].accepted) == (6, 4)  # versions 3 to 6
     told = {c: {e.version for e in events(outcome.events, "evaluated") if e.client == c} for c in
             ("early.flat-0", "late.noisy-0", "late.flat", "early.striped")}  # fmt: skip
     assert told["early.flat-0"] == told["early.striped"] == set(range(7))
@@ -39,7 +39,7 @@ def test_a_late_site_is_asked_and_evaluated_from_its_joining_on(images: Path, tm
 @pytest.mark.parametrize("adapter", ["lora", "tower"])
 def test_sites_train_inside_the_image_tower_on_their_own_images(images: Path, tmp_path: Path, adapter: str) -> None:
     report = go(tmp_path, images, method={"name": "fedavg", "params": {"adapter": adapter}}).report
-    assert (report.ledger["early.flat-0"].accepted, report.ledger["late.noisy-0"].accepted) == (6, 3)
+    assert (report.ledger["early.flat-0"].accepted, report.ledger["late.noisy-0"].accepted) == (6, 4)
     assert set(report.accuracy.held_out) == {"early.noisy", "early.striped", "late.flat"}
 
 

@@ -104,7 +104,7 @@ def test_a_run_beside_a_slow_site_takes_a_fraction_of_the_time(images, tmp_path)
 
 def from_init():
     _, experiment = joint_experiment("r", SITES, "tiny", masks=False, method="fedclip")
-    return experiment.rounds.model_dump(exclude={"in_flight", "quorum", "floor"})
+    return experiment.rounds.model_dump(exclude={"in_flight", "quorum", "floor", "restart"})
 
 
 @pytest.mark.parametrize("usual_s", [0.25, 10])
