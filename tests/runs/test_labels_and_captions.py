@@ -127,6 +127,8 @@ def test_each_method_runs_with_the_objectives_that_it_names(table, objective, me
     experiment["rounds"] |= (
         {"in_flight": 1, "quorum": 1, "floor": 1} if method == "centralised" else {"clients_per_task": 3}
     )
+    if method == "zero_shot":
+        del experiment["rounds"]
     result = quorate.run(experiment)
     assert result.accuracy > 0.15 and not any(row["lost"] or row["rejected"] for row in result.clients)
 

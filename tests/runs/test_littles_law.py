@@ -14,7 +14,7 @@ from quorate.learning.method import Client, Update
 from quorate.learning.methods.fedclip import FedClip
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.experiment import Data, Experiment
 from tests.support.embedded import run
 from tests.support.toys import experiment, paint
 
@@ -35,18 +35,17 @@ class Idle(FedClip):
 def buffered(images: Path, quorum: int) -> Experiment:
     rounds = {
         "versions": UPDATES // quorum, "in_flight": IN_FLIGHT, "quorum": quorum, "floor": quorum,
-        "refill": "at_arrival", "max_staleness": 100, "deadline_s": 10_000,
+        "refill": "at_arrival", "max_staleness": 100, "deadline_s": 10_000, "min_updates": 0,
     }  # fmt: skip
-    made = experiment(
+    partition = Choice(name="dirichlet", params={"clients": CLIENTS, "alpha": 100})
+    return experiment(
         images,
+        data=Data(params={"root": str(images)}, hold_out=("striped",), partition=partition),
         method={"name": f"{__name__}:Idle"},
         rounds=rounds,
         simulate={"latency": {"name": "lognormal", "params": {"median_s": 1, "sigma": 1, "jitter": 0.3}}},
         evaluate={"every": 0, "final": False},
     )
-    assert made.data is not None
-    partition = Choice(name="dirichlet", params={"clients": CLIENTS, "alpha": 100})
-    return made.model_copy(update={"data": made.data.model_copy(update={"partition": partition})})
 
 
 def mean_lag(outcome: Outcome) -> float:
