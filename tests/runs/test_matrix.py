@@ -15,6 +15,8 @@ from typing import Any
 import pytest
 
 from quorate.infra.plugins import names
+from quorate.orchestrator.experiment import method_defaults
+from quorate.orchestrator.experiment.best_settings import Size
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.errors import ConfigError
@@ -45,6 +47,21 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return table(root, caption=lambda number: f"picture {number}").parent
 
 
+@pytest.fixture(scope="module", autouse=True)
+def owners_counted_once() -> Iterator[None]:
+    """The loader would list the same images again for each of thousands of cells."""
+    size, known = method_defaults._size, dict[str, Size]()
+
+    def remembered(made: Experiment) -> Size:
+        if (key := str(made.data)) not in known:
+            known[key] = size(made)
+        return known[key]
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(method_defaults, "_size", remembered)
+        yield
+
+
 def cells() -> list[Cell]:
     methods, *families = [names(FAMILIES[family]) for family in ("method", "codec", "selector", "aggregator")]
     return list(product((*methods, *INSIDE) if WHOLE else methods, *families, MODES))
@@ -54,6 +71,8 @@ def experiment(images: Path, cell: Cell) -> Experiment:
     method, codec, selector, aggregator, mode = cell
     chosen = {"method": method, "codec": codec, "selector": selector, "aggregator": aggregator}
     parts: dict[str, Any] = {family: {"name": name, "params": PARAMS.get(name, {})} for family, name in chosen.items()}
+    if selector == "oort":  # its window has no effect in two versions
+        parts["selector"] = {"name": selector}
     if method in INSIDE:
         parts["method"] = {"name": "fedavg", "params": {"adapter": method.removeprefix("adapter ")}}
     rounds = dict(MODES[mode]["rounds"])
@@ -65,7 +84,9 @@ def experiment(images: Path, cell: Cell) -> Experiment:
     public = {"name": "folder", "params": {"root": str(images)}} if method in ("perada", "feddf", "fedmd") else None
     if method == "cca":
         columns = {"file": str(images / "images.csv"), "columns": {"caption": "caption"}}
-        parts |= {"objective": "captions", "data": {"name": "csv", "params": columns, "hold_out": ["striped"]}}
+        partition = {"name": "by_domain", "params": {"clients_per_domain": 2}}
+        data = {"name": "csv", "params": columns, "hold_out": ["striped"], "partition": partition}
+        parts |= {"objective": "captions", "data": data}
     quiet = {"every": 0, "final": False}
     backbone = "tiny" if method == "promptfl" else "tests.support.toys:ToyBackbone"  # which has no text tower
     return small(images, **{**MODES[mode], **parts, "rounds": {**rounds, **alone}, "public": public, "evaluate": quiet,
@@ -107,13 +128,18 @@ def to_run(images: Path) -> list[Cell]:
 def test_every_cell_is_allowed_or_refused_in_a_sentence_per_conflict_and_most_are_allowed(images: Path) -> None:
     found = {cell: refusal(images, cell) for cell in cells()}
     assert all("; " in line and len(line) < 300 for why in found.values() for line in why.splitlines())
+    in_allowed = {part for cell, why in found.items() if not why for part in enumerate(cell)}
+    assert in_allowed == {part for cell in found for part in enumerate(cell)}
     # The method of privacy per image allows only the plain sum of raw updates, as `privacy` does for every method.
     # The moments of `lora` and `cca` need the mean and a lossless codec too.
     for method in ("lora", "cca"):
         allowed = {(cell[1], cell[3]) for cell, why in found.items() if cell[0] == method and not why}
         assert allowed == {("raw", "mean"), ("sparse", "mean")}
     found = {cell: why for cell, why in found.items() if cell[0] not in ("clipped_logistic", "lora", "cca")}
-    refused = [why for why in found.values() if why]
+    # A method that sends no updates refuses a codec or an aggregator, which would have no effect.
+    silent = {cell for cell in found if cell[0] in ("zero_shot", "local_only")}
+    assert {(cell[1], cell[3]) for cell in silent if not found[cell]} == {("raw", "mean")}
+    refused = [why for cell, why in found.items() if why and cell not in silent]
     reasons = Counter(why.split()[0] + " " + " ".join(w for w in why.split() if w.isalpha())[:60] for why in refused)
     assert len(refused) / len(found) <= 0.4, reasons.most_common()
 
