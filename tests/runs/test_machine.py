@@ -13,6 +13,7 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
+from quorate.orchestrator.engine.core.decide import training
 from tests.support.engine_machine import SEEN, Engine
 
 EXAMPLES = int(os.environ.get("QUORATE_EXAMPLES", "0"))
@@ -29,6 +30,12 @@ SITUATIONS = (
     "bus: refuses", "bus: takes and fails", "killed", "a store failed", "emptied", "frozen", "compared", "finished",
     "failed", "finished with min_updates", "failed with min_updates", "stand-in",
 )  # fmt: skip
+
+
+@pytest.fixture(autouse=True)
+def without_stacks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The workers of this world keep private state and upload each update alone. test_update_stacks.py has stacks."""
+    monkeypatch.setattr(training, "LARGEST_STACKED_ROUND", 0)
 
 
 def test_what_luck_brings_to_few_examples_is_played_by_hand() -> None:
