@@ -14,8 +14,7 @@ from quorate.orchestrator.audit.auditor import audit
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import QuorateError
-from quorate.schemas.experiment import Experiment
-from tests.stack.field import Field
+from tests.stack.field import Field, resolved
 from tests.stack.processes import Process
 from tests.support import embedded
 
@@ -24,8 +23,6 @@ ASYNCHRONOUS = {"in_flight": 3, "quorum": 2, "floor": 1, "grace_s": 0, "deadline
                 "refill": "at_arrival"}  # fmt: skip
 MANY = {"retries": 1000}
 """Effectively no limit, because lost updates are expected here."""
-PLAIN = {"min_updates": 0, "keep_latest": False}
-"""As in the undisturbed run, which no loader resolves."""
 WORKERS = 3
 UNREACHED = "right?)"
 """The end of the message of an orchestrator that cannot reach a server at its start. It is started again."""
@@ -143,8 +140,8 @@ class ChaosStack:
         runtime = self.field.runtime
         method = {"name": "scripts.slow_fedclip:SlowFedClip", "params": {"longest_s": 0.4}}
         shared: dict[str, Any] = {"method": method, "evaluate": {"every": 3, "final": True}}
-        one = shared | {"versions": versions[0], "rounds": {**SYNCHRONOUS, **MANY, **PLAIN}}
-        other = shared | {"versions": versions[1], "rounds": {**ASYNCHRONOUS, **MANY, **PLAIN}}
+        one = shared | {"versions": versions[0], "rounds": {**SYNCHRONOUS, **MANY}}
+        other = shared | {"versions": versions[1], "rounds": {**ASYNCHRONOUS, **MANY}}
         self.series = [
             RunSeries(self.field, runtime, "synchronous", one, self._undisturbed(one)),
             RunSeries(self.field, runtime, "asynchronous", other),
@@ -177,7 +174,7 @@ class ChaosStack:
 
     def _undisturbed(self, changes: dict[str, Any]) -> str | None:
         """The hash of the synchronous run's adapter, computed in one process without servers."""
-        asked = Experiment.model_validate(self.field.experiment("undisturbed", **changes))
+        asked = resolved(self.field.experiment("undisturbed", **changes))
         quick = asked.method.model_copy(update={"params": {"longest_s": 0.0}})
         folder = self.folder / "undisturbed"
         outcome = embedded.run(asked.model_copy(update={"method": quick}), folder)

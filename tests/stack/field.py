@@ -21,6 +21,7 @@ import redis
 import urllib3
 import yaml
 
+from quorate.api.functions import read
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.free_ports import free_port
 from quorate.infra.local.local_servers import S3, Redis, answers, valkey
@@ -47,6 +48,11 @@ from tests.support.toys import paint
 ROOT = Path(__file__).parents[2]
 SYNC = {"in_flight": 4, "quorum": 4, "floor": 4, "grace_s": 0, "deadline_s": 600, "max_staleness": 0}
 """All clients in every version: what a run ends in does not depend on what befell it. No deadline comes to its aid."""
+
+
+def resolved(document: dict[str, Any]) -> Experiment:
+    """The experiment that the stack makes of this file."""
+    return read(document, None, {})
 
 
 class Field:
@@ -254,7 +260,7 @@ def stage(s3_server: S3, tmp_path_factory: pytest.TempPathFactory) -> Iterator[F
 @pytest.fixture(scope="module")
 def undisturbed(stage: Field) -> Outcome:
     """What every synchronous run of three versions must end in: computed in one process, without any server."""
-    return embedded.run(Experiment.model_validate(stage.experiment("undisturbed")), stage.folder / "undisturbed")
+    return embedded.run(resolved(stage.experiment("undisturbed")), stage.folder / "undisturbed")
 
 
 def report(process: Process) -> dict[str, Any]:

@@ -25,8 +25,8 @@ from quorate.orchestrator.engine.effects.protected_rounds import ProtectedRounds
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import StoreUnavailable
-from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
+from tests.stack.field import resolved
 from tests.stack.orders import Orders
 from tests.stack.proxy import RedisDoor
 from tests.stack.replicas import PASSWORD, Pair, Watched
@@ -129,7 +129,7 @@ def federation(started: Federation, monkeypatch: pytest.MonkeyPatch) -> Federati
 
 
 def execute(made: dict, watch=lambda event: None) -> None:
-    runs.execute(plan(Experiment.model_validate(made)), connect(settings.read()), made["name"], watch, patience_s=300)
+    runs.execute(plan(resolved(made)), connect(settings.read()), made["name"], watch, patience_s=300)
 
 
 @pytest.fixture(scope="module")

@@ -11,8 +11,7 @@ import pytest
 from quorate.orchestrator.storage.lease import LEASE_S
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.decisions import Sent
-from quorate.schemas.experiment import Experiment
-from tests.stack.field import SYNC, Field, stage, undisturbed
+from tests.stack.field import SYNC, Field, resolved, stage, undisturbed
 from tests.stack.proxy import Hold
 from tests.support import embedded
 
@@ -62,7 +61,7 @@ def test_killed_at_each_step_of_a_version_it_goes_on_and_ends_as_if_undisturbed(
             stage.reaches(run, version + 1)
         end.release()
         orchestrator.leaves()
-    alone = embedded.run(Experiment.model_validate(stage.experiment(run, versions)), stage.folder / "alone")
+    alone = embedded.run(resolved(stage.experiment(run, versions)), stage.folder / "alone")
     stage.equals(run, alone)
 
 
@@ -90,7 +89,7 @@ def test_what_a_part_keeps_between_versions_survives_the_orchestrator(stage: Fie
         stage.passes_on(part, owner)
         end.release()
         again.leaves()
-    alone = embedded.run(Experiment.model_validate(stage.experiment(part, **changes)), stage.folder / f"{part}-alone")
+    alone = embedded.run(resolved(stage.experiment(part, **changes)), stage.folder / f"{part}-alone")
     assert stage.outcome(part).report.adapter_sha256 == alone.report.adapter_sha256
 
 

@@ -15,9 +15,8 @@ from quorate.learning.pipeline import RESIDUAL
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.decisions import Sent, Started
-from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Manifest, attempt_id
-from tests.stack.field import Field, stage, undisturbed
+from tests.stack.field import Field, resolved, stage, undisturbed
 from tests.stack.processes import Process, sessions
 from tests.stack.servers import eventually, shown_on
 from tests.support import embedded
@@ -53,7 +52,7 @@ def test_killed_in_training_it_is_done_elsewhere_before_its_deadline(stage: Fiel
 
 def test_what_a_codec_has_kept_back_survives_the_worker_that_held_it(stage: Field) -> None:
     coded = {"codec": {"name": "cvlc", "params": {"bits": 4.0, "groups": 1}}}
-    alone = Experiment.model_validate(stage.experiment("coded-alone", **coded))
+    alone = resolved(stage.experiment("coded-alone", **coded))
     expected = embedded.run(alone, stage.folder / "coded-alone")
     orders = stage.orders("coded")
     with orders.tell("wait", "flat-0", 1) as waiting:
@@ -86,7 +85,7 @@ def told(stage: Field, run: str, method: str) -> dict[str, Any]:
 
 @pytest.mark.parametrize("method", KEEPING)
 def test_what_a_method_remembers_survives_the_worker(stage: Field, method: str) -> None:
-    alone = Experiment.model_validate(stage.experiment("alone", **told(stage, f"{method}-alone", method)))
+    alone = resolved(stage.experiment("alone", **told(stage, f"{method}-alone", method)))
     expected = embedded.run(alone, folder := stage.folder / f"{method}-alone")
     orders = stage.orders(method)
     with orders.tell("wait", "flat-0", 1) as waiting:  # from version 1 on there is something to lose

@@ -7,8 +7,7 @@ import pytest
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome
-from quorate.schemas.experiment import Experiment
-from tests.stack.field import Field, stage
+from tests.stack.field import Field, resolved, stage
 from tests.support import embedded
 
 __all__ = ["stage"]
@@ -25,7 +24,7 @@ def asked(stage: Field, name: str) -> dict[str, Any]:
 @pytest.fixture(scope="module")
 def undisturbed(stage: Field) -> Outcome:
     """The same run in one process."""
-    made = Experiment.model_validate(stage.experiment("alone", **asked(stage, "alone")))
+    made = resolved(stage.experiment("alone", **asked(stage, "alone")))
     found = embedded.run(made, stage.folder / "alone")
     assert [e.facts["model"] for e in found.events if e.event == "refined"] == [True] * 3
     return found

@@ -5,8 +5,7 @@ import signal
 import pytest
 
 from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.experiment import Experiment
-from tests.stack.field import SYNC, Field, stage
+from tests.stack.field import SYNC, Field, resolved, stage
 from tests.support import embedded
 
 __all__ = ["stage"]
@@ -33,7 +32,7 @@ def test_from_one_worker_to_four_and_back_to_one(stage: Field) -> None:
         assert stage.worker_of(again) == staying
         second.unlink()
     orchestrator.leaves()
-    alone = embedded.run(Experiment.model_validate(stage.experiment("scaled", 6)), stage.folder / "alone")
+    alone = embedded.run(resolved(stage.experiment("scaled", 6)), stage.folder / "alone")
     stage.equals("scaled", alone)
 
 
