@@ -207,7 +207,8 @@ def test_with_privacy_per_image_the_early_message_holds_no_score(tmp_path: Path,
         Federation(tmp_path / "old", images, without_early=tuple(SITES)),
     )
     assert federation.watched(**private).report.privacy == before.watched(**private).report.privacy
-    early, answer = answers_of(federation.root / "south")
+    early, answer, noisy = answers_of(federation.root / "south")
+    print(early, answer, noisy)
     assert early["early"] and early["results"] == answer["results"] == [{"client": "south"}]
     assert federation.events("delivered")[0].facts["mean"] is None
     assert [task.task_id for _, task in federation.done] == [task.task_id for _, task in before.done]

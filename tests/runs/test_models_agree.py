@@ -71,13 +71,14 @@ NAMES = [pytest.param(kind, name, id=str(name)) for kind, names in MODELS.items(
 
 
 def asked(versions=12, **changes):
-    rounds = {"versions": versions, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0}
+    rounds = {"versions": versions, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0, "tolerance": None}
     return experiment(Path("images").absolute(), rounds=rounds, **{"model": TINY} | changes)
 
 
 def logistic(versions=12, **changes):
+    """It keeps its validation images, so that it has a best version."""
     backbone = {"name": "open_clip", "params": {"weights": str(Path("vit").absolute())}}
-    return asked(versions, method={"name": "logistic"}, model={"backbone": backbone, "inner_blocks": True}, **changes)
+    return asked(versions, method={"name": "logistic"}, model={"backbone": backbone}, use_all_labels=False, **changes)
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -179,7 +179,7 @@ def test_a_site_that_was_away_has_come_back(sites) -> None:
 def test_a_round_that_goes_on_without_a_slow_site_is_held_up_only_by_its_grace(
     sites, method: str, grace_s: float
 ) -> None:
-    rounds = GOING_ON | {"grace_s": grace_s, "keep_latest": method == "fedclip"}
+    rounds = GOING_ON | {"grace_s": grace_s, "tolerance": None, "short_tasks": False}
     sites(**FAST, south=7.5).run(federated(rounds, method=method, evaluate={"every": 8}))
     paces = {pace.name: pace for pace in RunCatalog(settings()).timeline("r").pace}
     # Without a grace period, only the last round waits: for the one update that `min_updates` asks of each site.

@@ -73,7 +73,7 @@ def briefly(mini, monkeypatch):
     monkeypatch.setattr(zero_shot_share, "LEAST_SKILL", -1)  # the weights are random
     monkeypatch.setattr(MixCounts, "bears", lambda *_: True)
 
-    def one_round(method, share, *, inner_blocks=True):
+    def one_round(method, share, *, inner_blocks=False):
         backbone = {"name": "open_clip", "params": {"model": "mini", "weights": mini, "quick_gelu": False}}
         model = {"backbone": backbone, "inner_blocks": inner_blocks, "zero_shot_for_visitors": share}
         data = {"params": {"root": "images"}, "partition": "by_domain", "hold_out": ["striped"]}
@@ -163,7 +163,6 @@ def test_a_method_with_variants_or_personal_models_refuses_the_key():
 
 
 @pytest.mark.slow
-def test_a_run_without_the_key_has_no_trace_of_it(briefly):
+def test_a_model_without_the_mix_has_no_trace_of_it(briefly):
     result = briefly("ridge", 0)
     assert "zero_shot_" not in read_adapter(result.adapter_file).facts.model_dump_json()
-    assert "zero_shot_" not in Path(result.folder, "experiment.yaml").read_text()

@@ -8,6 +8,7 @@ from tests.support.hospitals import BACKBONE, SITES, Federation, assert_sites_su
 from tests.support.small_runs import events
 
 FOUR = (*SITES, "west")
+ALL_VERSIONS = {"rounds": {"tolerance": None}, "evaluate": {"every": 0}}
 
 
 @pytest.fixture(scope="module")
@@ -25,14 +26,14 @@ def recommended(sites, versions=4, **changes):
 @pytest.mark.slow
 def test_logistic_learns_from_a_site_that_joins(images, tmp_path):
     sites = Federation(tmp_path / "grown", images)
-    sites.stop_at(recommended(SITES, 30, evaluate={"every": 0}), 2)
-    outcome = sites.run(recommended(FOUR, 30, evaluate={"every": 0}))
+    sites.stop_at(recommended(SITES, 30, **ALL_VERSIONS), 2)
+    outcome = sites.run(recommended(FOUR, 30, **ALL_VERSIONS))
     assert [(e.event, e.version) for e in events(outcome.events, "invited", "joined")] == [
         ("invited", 2),
         ("joined", 2),
     ]
     assert outcome.report.ledger["west"].accepted == 28 and outcome.report.accuracy.final["west"] is not None
-    from_start = Federation(tmp_path / "whole", images).run(recommended(FOUR, 30, evaluate={"every": 0}))
+    from_start = Federation(tmp_path / "whole", images).run(recommended(FOUR, 30, **ALL_VERSIONS))
     found, expected = (o.tensors["all"]["solver.candidates"] for o in (outcome, from_start))
     assert (found - expected).norm() < 0.02 * expected.norm(), "both approach the regression on all images"
 

@@ -45,12 +45,13 @@ def table(name, frames, owners=1):
     return {"name": "csv", "params": params, "partition": "by_domain"}
 
 
-def run(name, frames, owners=1, **evaluate):
+def run(name, frames, owners=1, *, use_all_labels=True, **evaluate):
     asked = {
         "name": name,
         "data": table(name, frames, owners),
         "model": {"backbone": "tiny"},
         "method": "logistic",
+        "use_all_labels": use_all_labels,
         "rounds": {"versions": 8, "in_flight": owners, "quorum": owners, "floor": owners},
         "evaluate": {"alone": False} | evaluate,
     }
@@ -68,7 +69,7 @@ def test_a_run_with_twenty_frames_of_each_patient_says_what_one_with_one_frame_s
 
 @pytest.mark.slow
 def test_a_patient_counts_once_whose_frames_are_at_several_owners():
-    result = run("shared", FRAMES, owners=4)
+    result = run("shared", FRAMES, owners=4, use_all_labels=False)
     assert result.details.reliability.grouped_pairs == 20 * FRAMES * (FRAMES - 1) // 2
     sums = Evaluations(read_journal(result.folder)).reported(result.version, "doubt").values()
     assert sum(own["validation"]["grouped_pairs"] for own in sums) == 20 * FRAMES * (FRAMES - 1) // 2
@@ -79,7 +80,7 @@ def test_a_patient_counts_once_whose_frames_are_at_several_owners():
 def test_a_personal_model_is_told_the_pairs_of_its_validation_images(monkeypatch):
     told, measure = [], personal_model.confidence
     monkeypatch.setattr(personal_model, "confidence", lambda *given: told.append(given[2]) or measure(*given))
-    run("personal", FRAMES, personal=True)
+    run("personal", FRAMES, use_all_labels=False, personal=True)
     assert told == [20 * FRAMES * (FRAMES - 1) // 2]
 
 
