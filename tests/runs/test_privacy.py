@@ -124,7 +124,7 @@ def test_a_sum_that_the_key_holder_refuses_costs_one_version_and_is_reported(ima
 
 
 def test_a_run_goes_on_with_a_key_holder_that_has_lost_its_key(images, tmp_path):
-    made = small(images, secure_aggregation=True, **MODES["buffered"])
+    made = small(images, secure_aggregation={"running_sum": False}, **MODES["buffered"])
     assert stopped(made, tmp_path, 1)[1].held  # updates for the old key are on their way
     shutil.rmtree(tmp_path / "key-holder")
     outcome = run(made, tmp_path)

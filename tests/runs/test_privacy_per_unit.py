@@ -195,7 +195,8 @@ class Sites:
 
 
 def masked_run(root: Path, images: Path, fuse: Fuse) -> Outcome:
-    asked = experiment(sites=SITES, method=METHOD, privacy=PRIVACY, rounds=ROUNDS, secure_aggregation=True)
+    protected = {"privacy": PRIVACY, "secure_aggregation": True, "evaluate": {"noisy_scores": False}}
+    asked = experiment(sites=SITES, method=METHOD, rounds=ROUNDS, **protected)
     outcome = execute(plan(asked), Sites(root, images, fuse).runtime, "r", ignore)
     whole(Commits("r", FileBlobs(root / "blobs")))
     return outcome
@@ -213,7 +214,8 @@ def test_masked_sites_spend_their_budget_once_through_crashes_and_resends(tmp_pa
     report = outcome.report
     assert crashes > 2 and (report.status, report.version) == ("finished", 3)
     assert (report.privacy.unit, report.privacy.epsilon) == ("image", pytest.approx(3, abs=1e-4))
-    assert not events(outcome.events, "warned", "lost", "rejected")
+    (warned,) = events(outcome.events, "warned")
+    assert "rounds.versions" in warned.facts["reason"] and not events(outcome.events, "lost", "rejected")
     for name in SITES:
         with contextlib.closing(sqlite3.connect(tmp_path / name / answers.FILE)) as db:
             assert db.execute("SELECT count(*) FROM answers").fetchone() == (3,)
