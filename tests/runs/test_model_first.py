@@ -200,16 +200,17 @@ def test_early_scores_are_checked_like_an_answer(tmp_path: Path, images: Path, m
 
 
 @pytest.mark.slow
-def test_with_privacy_per_image_the_early_message_holds_no_score(tmp_path: Path, images: Path) -> None:
+def test_with_privacy_per_image_the_early_message_holds_only_noisy_counts(tmp_path: Path, images: Path) -> None:
     private = {"method": "clipped_logistic", "privacy": {"epsilon": 3, "unit": "image"}}
     federation, before = (
         Federation(tmp_path / "new", images),
         Federation(tmp_path / "old", images, without_early=tuple(SITES)),
     )
     assert federation.watched(**private).report.privacy == before.watched(**private).report.privacy
-    early, answer, noisy = answers_of(federation.root / "south")
-    print(early, answer, noisy)
-    assert early["early"] and early["results"] == answer["results"] == [{"client": "south"}]
+    noisy, early, answer = answers_of(federation.root / "south")
+    (last,) = answer["results"]
+    assert early["early"] and early["results"] == [{"client": "south", "noisy_counts": noisy}]
+    assert last.keys() == {"client", "private", "noisy_counts"} and last["noisy_counts"] == noisy, "one draw of noise"
     assert federation.events("delivered")[0].facts["mean"] is None
     assert [task.task_id for _, task in federation.done] == [task.task_id for _, task in before.done]
 

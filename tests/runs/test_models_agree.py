@@ -30,6 +30,7 @@ ADAPTERS = {
     "gates": {"adapter": "gate", "clients": ["flat-0"]},
     "heads": {"adapter": "linear", "clients": ["noisy-0", "striped"]},
 }
+FLAGS = {"site": "--data", "client": "--owner", "group": "--variant"}
 
 
 @dataclass(frozen=True)
@@ -46,7 +47,7 @@ class Name:
     def words(self):
         words = [self.name]
         for option, value in self.options.items():
-            flag = "--data" if option == "site" else f"--{option}"
+            flag = FLAGS.get(option, f"--{option}")
             words += [flag] if value is True else [flag, str(value)]
         return words
 

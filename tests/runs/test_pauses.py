@@ -9,6 +9,7 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.preflight import floor_warnings
 from quorate.orchestrator.run import execute
 from quorate.schemas.errors import BlobUnavailable, ConfigError
+from quorate.schemas.rounds import SLOW_DEADLINES
 from quorate.workers.governance.approvals import experiment_hash
 from tests.support.embedded import Killed
 from tests.support.hospitals import NIGHT_S, Federation, Trouble, assert_sites_survive_crashes, federated, painted
@@ -16,6 +17,8 @@ from tests.support.small_runs import events
 from tests.support.toys import ToyBackbone
 
 TWO_OF_THREE = {"quorum": 2, "floor": 2}
+BY_DEADLINE = {"min_updates": 0}
+"""Only such a run pauses for a site's last scores, or waits for the classes of an offline one."""
 
 
 @pytest.fixture(scope="module")
@@ -35,7 +38,7 @@ def began(outcome):
 @pytest.mark.parametrize(("kind", "base"), [("describe", 0), ("train", 0), ("evaluate", 1), ("evaluate", 3)])
 def test_a_night_away_changes_neither_model_nor_scores(images, tmp_path, undisturbed, kind, base):
     sites = Federation(tmp_path, images, [Trouble("south", kind, base)])
-    outcome = sites.run(federated())
+    outcome = sites.run(federated(BY_DEADLINE if base == 3 else {}))
     report = outcome.report
     assert (report.status, report.adapter_sha256) == ("finished", undisturbed.adapter_sha256)
     assert (report.accuracy, report.ledger, report.best) == (undisturbed.accuracy, undisturbed.ledger, undisturbed.best)
@@ -75,8 +78,8 @@ def test_a_run_that_does_not_need_a_site_finishes_and_leaves_it_the_model(images
     morning = sites.runtime()
     morning.bus.clock.wait(away.until)
     morning.stream.read("r", "0", away.until)
-    (answer,) = [e for e in morning.stream.read("r", "0", away.until) if e.author == "manifest"]
-    assert '"v3-evaluate-south"' in answer.body and "accuracy" in answer.body
+    early, answer = [e.body for e in morning.stream.read("r", "0", away.until) if e.author == "manifest"]
+    assert all('"v3-evaluate-south"' in body and "accuracy" in body for body in (early, answer))
 
 
 def test_sites_get_the_last_version_without_a_last_evaluation(images, tmp_path):
@@ -94,7 +97,8 @@ def test_a_run_with_its_quorum_does_not_wait_all_of_start_s(images, tmp_path):
 def test_it_does_if_the_absent_site_may_have_other_classes(tmp_path):
     images = painted(tmp_path / "images")
     (images / "east" / "amber").rename(images / "east" / "yellow")
-    outcome = Federation(tmp_path, images, [Trouble("south", "describe", seconds=300)]).run(federated(TWO_OF_THREE))
+    sites = Federation(tmp_path, images, [Trouble("south", "describe", seconds=300)])
+    outcome = sites.run(federated(TWO_OF_THREE | BY_DEADLINE))
     assert began(outcome) == 300 and "south" in outcome.report.ledger
 
 
@@ -110,7 +114,7 @@ def test_after_pause_s_the_run_fails_and_can_be_resumed_with_a_longer_deadline(i
     with pytest.raises(ConfigError, match="exists with another experiment"):
         sites.run(federated({"deadline_s": 30}))
     assert sites.run(federated({"deadline_s": 120})).report.adapter_sha256 == undisturbed.adapter_sha256
-    assert sites.done[-1][1].deadline_s == 120
+    assert sites.done[-1][1].deadline_s == SLOW_DEADLINES * 120
 
 
 def test_a_site_whose_tasks_fail_is_not_absent(images, tmp_path):
@@ -162,9 +166,10 @@ def test_so_does_one_at_the_start_or_at_the_end(images, tmp_path, undisturbed, k
             raise Killed
 
     sites = Federation(tmp_path, images, [Trouble("south", kind, base, 1000)])
+    made = federated(BY_DEADLINE if base == 3 else {})
     with pytest.raises(Killed):
-        sites.run(federated(), watch=crash)
-    report = sites.run(federated()).report
+        sites.run(made, watch=crash)
+    report = sites.run(made).report
     assert (report.adapter_sha256, report.accuracy) == (undisturbed.adapter_sha256, undisturbed.accuracy)
 
 

@@ -33,6 +33,7 @@ from tests.support.small_runs import SLOW, SYNC, events, small
 from tests.support.toys import paint
 
 TWO_OF_FOUR = {"versions": 6, "in_flight": 4, "quorum": 2, "floor": 2, "grace_s": 0, "deadline_s": 4, "retries": 30}
+TWO_OF_FOUR |= {"min_updates": 0, "keep_latest": False}  # so that rounds close without slow owners
 FLAKY = {**SLOW, "dropout": 0.2}
 MODES = {
     "synchronous": {"rounds": SYNC},
@@ -124,7 +125,7 @@ def test_a_sum_that_the_key_holder_refuses_costs_one_version_and_is_reported(ima
 
 
 def test_a_run_goes_on_with_a_key_holder_that_has_lost_its_key(images, tmp_path):
-    made = small(images, secure_aggregation={"running_sum": False}, **MODES["buffered"])
+    made = small(images, secure_aggregation=True, **MODES["buffered"])
     assert stopped(made, tmp_path, 1)[1].held  # updates for the old key are on their way
     shutil.rmtree(tmp_path / "key-holder")
     outcome = run(made, tmp_path)
