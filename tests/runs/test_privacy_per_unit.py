@@ -220,7 +220,7 @@ def test_masked_sites_spend_their_budget_once_through_crashes_and_resends(tmp_pa
         with contextlib.closing(sqlite3.connect(tmp_path / name / answers.FILE)) as db:
             assert db.execute("SELECT count(*) FROM answers").fetchone() == (3,)
     evaluated = events(outcome.events, "evaluated")
-    assert len(evaluated) == 6 and all(event.facts.keys() <= {"private"} for event in evaluated)
+    assert len(evaluated) == 6 and all(event.facts.keys() <= {"personal_model"} for event in evaluated)
     assert report.accuracy.mean is None and report.benefit is None and outcome.best is None
 
 
