@@ -1,19 +1,20 @@
-"""Reads the header of safetensors without torch."""
+"""Reads the header of safetensors bytes without torch.
+
+The library gives no metadata for bytes, and its `safe_open` imports numpy, which adds about 0.15 s to a command.
+"""
 
 import json
 from pathlib import Path
 
-from safetensors import SafetensorError, safe_open
-
 from quorate.infra.disk.files import open_regular
 from quorate.schemas.errors import CodecError
 
+LARGEST = 100_000_000
+"""Bytes of the largest header, as in the library safetensors."""
+
 
 def read_header(data: bytes) -> tuple[set[str], dict[str, str]]:
-    """The names of the tensors, and the metadata. Raises CodecError for anything but safetensors.
-
-    The library has no call for this: `safe_open` takes only a path, and `deserialize` drops the metadata.
-    """
+    """The names of the tensors, and the metadata. Raises CodecError for anything but safetensors."""
     try:
         size = int.from_bytes(data[:8], "little")
         header = json.loads(data[8 : 8 + size])
@@ -25,8 +26,6 @@ def read_header(data: bytes) -> tuple[set[str], dict[str, str]]:
 
 def read_metadata(path: Path) -> dict[str, str]:
     """The metadata of a file, whose tensors are not read. Raises OSError, CodecError."""
-    try:
-        with open_regular(path), safe_open(path, "numpy") as file:  # the library would wait for a pipe
-            return file.metadata() or {}
-    except SafetensorError as e:
-        raise CodecError(f"not safetensors: {str(e)[:200]}") from None
+    with open_regular(path) as file:
+        start = file.read(8)
+        return read_header(start + file.read(min(int.from_bytes(start, "little"), LARGEST)))[1]

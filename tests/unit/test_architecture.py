@@ -74,8 +74,7 @@ SERVERS = ("use.serving", "use.labelling.routes")
 
 HOMES = {
     **dict.fromkeys(("celery", "kombu", "billiard", "flower", "tornado", "redis", "minio"), ("infra",)),
-    **dict.fromkeys(("torch", "torchvision"), ORDER[2:]),
-    "safetensors": ("infra.formats.safetensors_header", *ORDER[2:]),
+    **dict.fromkeys(("torch", "torchvision", "safetensors"), ORDER[2:]),
     "open_clip": ("models",),
     "datasets": ("data.datasets",),
     **dict.fromkeys(("starlette", "uvicorn", "python_multipart"), SERVERS),
