@@ -46,9 +46,10 @@ Section = TypeVar("Section", bound=Frozen)
 AUTO = "auto"
 """The name of the backbone until the loader has chosen one."""
 
-Legacy = Literal["defaults", "split", "steps"]
-"""What a run of an earlier format keeps. `defaults`: its own values for the keys that its file leaves out. `split`: a
-split that ignores copies. `steps`: fixed steps and penalties, wherever it names none."""
+Legacy = Literal["approval", "defaults", "split", "steps"]
+"""What a run of an earlier format keeps. `approval`: only its hash at sites, which the others keep too. `defaults`: its
+own values for the keys that the loader chooses. `split`: a split that ignores copies. `steps`: fixed steps and
+penalties, wherever it names none."""
 
 _CHOSEN = ("model", "method", "use_all_labels", "augment", "rounds", "codec", "evaluate")
 _PROTECTIONS = ("privacy", "secure_aggregation")
@@ -303,17 +304,17 @@ class Experiment(Frozen):  # noqa: PLW1641  its parameters are dicts, so it has 
     def continuing(self, stored: "Experiment") -> Self:
         """This experiment as it continues a stored one, which keeps the values that the loader chose for it."""
         continued = self.model_copy(update={"legacy": stored.legacy})
-        if "defaults" in stored.legacy and self._written is not None:
-            return continued._with_unwritten_of(stored, self._written)
         if self.start_from:
             continued = continued._inheriting(stored, ["model.prompts", "model.inner_blocks", "model.standardise"])
             continued = with_values(continued, {"model.classes": self.model.classes or stored.model.classes})
+        if "defaults" in stored.legacy and self._written is not None:
+            return continued._inheriting(stored, ["evaluate.per_class"])._with_choices_of(stored, self._written)
         return continued._with_sizes_of(stored)
 
-    def _with_unwritten_of(self, stored: "Experiment", written: frozenset[str]) -> Self:
-        """With the stored value for each key that the file leaves out. The counts may grow with the sites."""
+    def _with_choices_of(self, stored: "Experiment", written: frozenset[str]) -> Self:
+        """With the stored value for each key that the loader has chosen. The counts may grow with the sites."""
         keys = (*_CHOSEN, *(key for key in _PROTECTIONS if getattr(self, key) and getattr(stored, key)))
-        kept = {key: _merged(getattr(self, key), getattr(stored, key), key, written) for key in keys}
+        kept = {key: _merged_field(self, stored, key, key, written) for key in keys}
         if len(self.sites or ()) > len(stored.sites or ()):
             growing = (key for key in COUNTS if key not in stored.protected_counts)
             counts = {key: max(getattr(self.rounds, key), getattr(kept["rounds"], key)) for key in growing}
@@ -422,16 +423,23 @@ class Experiment(Frozen):  # noqa: PLW1641  its parameters are dicts, so it has 
             yield "evaluate.all_images needs `alone: false`, and takes no personal, score or thresholds"
 
 
+def _merged_field(asked: Frozen, stored: Frozen, key: str, path: str, written: frozenset[str]) -> Any:
+    """A plain default is no choice of the loader. If the stored value is another, the user has deleted it."""
+    value = getattr(asked, key)
+    is_plain = value == type(asked).model_fields[key].get_default(call_default_factory=True)
+    return value if is_plain else _merged(value, getattr(stored, key), path, written)
+
+
 def _merged(asked: Any, stored: Any, path: str, written: frozenset[str]) -> Any:
-    """The asked value wherever a key is written, and the stored one elsewhere."""
-    if not any(f"{key}.".startswith(f"{path}.") for key in written):
-        return stored
-    if isinstance(asked, Frozen) and type(asked) is type(stored):
-        return asked.model_copy(update=_merged(vars(asked), vars(stored), path, written))
-    if isinstance(asked, dict) and isinstance(stored, dict):
-        merged = {key: _merged(asked.get(key), stored.get(key), f"{path}.{key}", written) for key in stored | asked}
+    """The stored value wherever the loader has chosen the asked one, and the asked value elsewhere."""
+    is_same_kind = type(asked) is type(stored) and getattr(asked, "name", None) == getattr(stored, "name", None)
+    if is_same_kind and isinstance(asked, Frozen):
+        fields = {key: _merged_field(asked, stored, key, f"{path}.{key}", written) for key in vars(asked)}
+        return asked.model_copy(update=fields)
+    if is_same_kind and isinstance(asked, dict):
+        merged = {key: _merged(value, stored.get(key), f"{path}.{key}", written) for key, value in asked.items()}
         return {key: value for key, value in merged.items() if value is not None or key in stored}
-    return asked
+    return asked if any(f"{key}.".startswith(f"{path}.") for key in written) else stored
 
 
 def with_default(section: Section, key: str, value: object) -> Section:

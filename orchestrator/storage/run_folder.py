@@ -103,9 +103,19 @@ def _failed_at_start(folder: Path) -> bool:
     return report.status == "failed" and not exists(folder / ADAPTER)
 
 
+def _as_file(experiment: Experiment) -> dict[str, Any]:
+    """Users copy this file and add `privacy`. That must still bring its own defaults for what the scores reveal."""
+    values = experiment.model_dump(mode="json")
+    if not experiment.privacy:
+        del values["evaluate"]["noisy_scores"]
+        if experiment.evaluate.per_class:
+            del values["evaluate"]["per_class"]
+    return values
+
+
 def _contents(outcome: Outcome, experiment: Experiment, report: bytes) -> Iterator[tuple[str, bytes]]:
     """The files of a run's folder by name, the report last: if a write fails, the next call tries again."""
-    text = yaml.safe_dump(experiment.model_dump(mode="json"), sort_keys=False, allow_unicode=True)
+    text = yaml.safe_dump(_as_file(experiment), sort_keys=False, allow_unicode=True)
     text = f"# All settings of this run. They suit only its method, so try another one in your own file.\n{text}"
     yield "experiment.yaml", text.encode()
     yield JOURNAL, b"".join(canonical(e) + b"\n" for e in outcome.events)

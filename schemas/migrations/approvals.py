@@ -35,6 +35,11 @@ def hashed_form(experiment: Experiment, exclude: set[str]) -> dict[str, Any]:
     return values | {"defaults": "0.3" if "split" in experiment.legacy else "0.4"}
 
 
+def as_refused(experiment: Experiment) -> Experiment:
+    """Return the experiment under whose hash an owner may have refused this one, before visitors counted."""
+    return with_values(experiment, {"model.zero_shot_for_visitors": 0.0})
+
+
 def _as_sent(experiment: Experiment) -> Experiment:
     """`zero_shot_for_visitors` never counted. In a new run it does, if it alone makes the site send more counts."""
     model, changes = experiment.model, dict[str, object]()

@@ -9,13 +9,15 @@ from typing import Any
 LAST_DEFAULTS = "0.39"
 """The value of `defaults` that stood for today's settings."""
 
+_LEGACY = {"0.3": ["defaults", "split", "steps"], LAST_DEFAULTS: ["approval"]}
+
 
 def stored(values: Any) -> Any:
     """Return today's form of an experiment that a run or a site has stored. Any other value stays as it is."""
     if not isinstance(values, Mapping) or _is_complete(values):
         return values
-    is_first = str(values.get("defaults", "0.3")) == "0.3"  # releases up to 0.3 did not store the key
-    return submitted(values) | {"legacy": ["defaults", "split", "steps"] if is_first else ["defaults"]}
+    defaults = str(values.get("defaults", "0.3"))  # releases up to 0.3 did not store the key
+    return submitted(values) | {"legacy": _LEGACY.get(defaults, ["defaults"])}
 
 
 def submitted(values: Any) -> Any:

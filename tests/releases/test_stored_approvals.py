@@ -99,9 +99,12 @@ def test_a_new_run_of_a_file_that_resolves_as_it_did_is_still_approved(run):
 
 
 @pytest.mark.parametrize("name", ["0.39"])
-def test_a_refusal_stays(run):
+@pytest.mark.parametrize("visitors", [0, 0.5])
+def test_a_refusal_stays(run, visitors):
+    """The stored hash did not depend on `zero_shot_for_visitors`."""
+    refused = read(run.values | {"seed": 1}, "r", {})
     with pytest.raises(Refused, match="has refused"):
-        ask(run, read(run.values | {"seed": 1}, "r", {}))
+        ask(run, with_values(refused, {"model.zero_shot_for_visitors": visitors}))
 
 
 @pytest.mark.parametrize("name", ["plain", "0.3"])

@@ -101,6 +101,23 @@ def test_a_file_that_writes_another_value_does_not_continue_a_run(expected, name
         quorate.run(values, name="plain-interrupted")
 
 
+@pytest.mark.parametrize(
+    ("name", "section", "deleted"),
+    [
+        ("plain", "method", {"params": {"lr": 1e-7}}),
+        ("plain", "model", {"prompts": ["a sketch of a {}"]}),
+        ("plain", "evaluate", {"patience": 9}),
+        ("0.39-fedclip", "rounds", {"min_updates": 1}),
+    ],
+)
+def test_a_file_from_which_a_key_was_deleted_does_not_continue_a_run(expected, name, section, deleted):
+    file = Path(f".quorate/blobs/runs/{name}-interrupted/experiment.json")
+    stored = json.loads(file.read_text())
+    file.write_text(json.dumps(stored | {section: stored[section] | deleted}))
+    with pytest.raises(quorate.ConfigError, match=f"another experiment.*{next(iter(deleted))}"):
+        quorate.run(f"{name}.yaml", name=f"{name}-interrupted")
+
+
 @pytest.mark.parametrize("name", slow_but(["plain", "0.3", "0.4", "0.39"], "0.3"))
 def test_a_run_that_starts_from_a_stored_one_keeps_its_split(expected, name):
     """Under "0.3" an image and its copy can be in two parts. Both then go where the model has seen the most."""

@@ -80,6 +80,15 @@ def test_an_experiment_of_the_paper_keeps_its_settings(name):
     assert not (rounds.keep_latest or rounds.min_updates or rounds.max_staleness or rounds.tolerance)
 
 
+def test_the_file_of_a_run_gets_the_defaults_of_privacy_if_that_is_added():
+    paint(Path("images"), per_class=5)
+    quorate.run(SHORT, model=BACKBONE, rounds={"versions": 1}, verbose=False)
+    copied = {"evaluate": yaml.safe_load(Path("runs/short/experiment.yaml").read_text())["evaluate"]}
+    private = {"sites": SITES, "model": BACKBONE, "method": "logistic", "privacy": {"epsilon": 3, "unit": "image"}}
+    scores = read(private | copied, None, {}).evaluate
+    assert scores.noisy_scores and not scores.per_class
+
+
 def left_out(model: BaseModel, values: dict) -> set[str]:
     """The keys of a model and of its sections that these values lack."""
     lacking = type(model).model_fields.keys() - values.keys()

@@ -24,8 +24,9 @@ from tests.support import embedded
 __all__ = ["stage", "undisturbed"]
 pytestmark = [pytest.mark.stack, pytest.mark.faults]
 MANIFEST = r'manifest\r\n.*"task_id":"v1-flat-0-'
-QUORUM = {"in_flight": 4, "quorum": 3, "floor": 2, "grace_s": 2, "deadline_s": 60, "max_staleness": 2}
-"""The grace is shorter than a frozen one is believed to live."""
+QUORUM = {"in_flight": 4, "quorum": 3, "floor": 2, "grace_s": 2, "deadline_s": 60, "max_staleness": 2,
+          "min_updates": 0, "keep_latest": False}  # fmt: skip
+"""FedBuff, which discounts a late update. The grace is shorter than a frozen one is believed to live."""
 
 
 @pytest.fixture(autouse=True)

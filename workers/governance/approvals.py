@@ -11,7 +11,7 @@ from quorate.infra.disk.files import move_once, read_whole, store_errors, write_
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, SiteData
-from quorate.schemas.migrations.approvals import hashed_form
+from quorate.schemas.migrations.approvals import as_refused, hashed_form
 from quorate.schemas.site_records import ApprovalRequest
 
 SHOWN = 12
@@ -25,7 +25,7 @@ _SCHEDULE = {"sites", "rounds", "start_s", "pause_s", "simulate"}
 
 def terms_of(experiment: Experiment) -> dict[str, object]:
     """The part of an experiment that a site agrees to."""
-    return experiment.model_dump(mode="json", exclude=_SCHEDULE | {"legacy"})
+    return experiment.model_dump(mode="json", exclude=_SCHEDULE)
 
 
 def experiment_hash(experiment: Experiment) -> str:
@@ -68,7 +68,8 @@ class Approvals:
 
     def refuses(self, experiment: Experiment) -> bool:
         """Whether the owner has refused the experiment with `use_all_labels` or without. That outweighs an approval."""
-        return any(exists(self._mark(form, "refused")) for form in _both_hashes(experiment))
+        hashes = _both_hashes(experiment) + _both_hashes(as_refused(experiment))
+        return any(exists(self._mark(form, "refused")) for form in hashes)
 
     def covers(self, experiment: Experiment) -> bool:
         """Whether the owner has approved the experiment with `use_all_labels` or without. See `as_agreed`."""
