@@ -212,8 +212,7 @@ def _too_few_owners(draft: Draft, owners: int) -> Iterator[Conflict]:
     e, least = draft.experiment, draft.aggregator.least
     few = f"the experiment has only {counted(owners, 'site' if e.sites else 'owner')}"
     other_cure = ", or set rounds.in_flight to the number of owners if a site has several" if e.sites else ""
-    waits_for_all = draft.is_written("rounds.in_flight") and e.rounds.quorum == e.rounds.in_flight  # however many
-    for key in ("floor",) if waits_for_all else ("quorum", "floor"):
+    for key in ("quorum", "floor") if e.sites else ():  # `preflight` checks a simulation, and knows more cures
         if draft.is_written(f"rounds.{key}") and (count := getattr(e.rounds, key)) > owners:
             yield Conflict(f"rounds.{key} is {count}, but {few}; lower it{other_cure}")
     if least > owners:

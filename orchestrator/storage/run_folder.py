@@ -104,9 +104,9 @@ def _failed_at_start(folder: Path) -> bool:
 
 
 def _as_file(experiment: Experiment) -> dict[str, Any]:
-    """Users copy this file and add `privacy`. That must still bring its own defaults for what the scores reveal."""
+    """Users copy this file, and add `privacy` or `sites`. Private sites must still get their defaults for scores."""
     values = experiment.model_dump(mode="json")
-    if not experiment.privacy:
+    if not (experiment.privacy and experiment.sites):
         del values["evaluate"]["noisy_scores"]
         if experiment.evaluate.per_class:
             del values["evaluate"]["per_class"]

@@ -158,6 +158,8 @@ def _print_experiment(request: ApprovalRequest, policy: Policy) -> None:
         f"Updates are {'masked' if experiment.secure_aggregation else 'not masked'}. With your policy, "
         "this can leave the site:",
     ]
+    if "split" in experiment.legacy:
+        lines.insert(0, "As a stored run, it keeps a split that can put copies of one image on both sides.")
     print_lines(console, "\n".join(lines), wrap=True)
     for item in disclosures(terms, policy):
         echo(textwrap.fill(str(item), console.width, initial_indent="- ", subsequent_indent="  "))

@@ -9,15 +9,12 @@ from typing import Any
 LAST_DEFAULTS = "0.39"
 """The value of `defaults` that stood for today's settings."""
 
-_LEGACY = {"0.3": ["defaults", "split", "steps"], LAST_DEFAULTS: ["approval"]}
-
 
 def stored(values: Any) -> Any:
     """Return today's form of an experiment that a run or a site has stored. Any other value stays as it is."""
     if not isinstance(values, Mapping) or _is_complete(values):
         return values
-    defaults = str(values.get("defaults", "0.3"))  # releases up to 0.3 did not store the key
-    return submitted(values) | {"legacy": _LEGACY.get(defaults, ["defaults"])}
+    return submitted(values) | {"legacy": _legacy(values)}
 
 
 def submitted(values: Any) -> Any:
@@ -41,6 +38,16 @@ def about_defaults(value: object) -> list[str]:
     if value is None or str(value) == LAST_DEFAULTS:
         return []
     return [f"defaults: {str(value)[:20]!r} no longer applies, because a new run has today's defaults; leave it out"]
+
+
+def _legacy(values: Mapping[str, Any]) -> list[str]:
+    """The last defaults are today's, except that a file without a backbone got `tiny`."""
+    match {"defaults": "0.3", **values}:  # releases up to 0.3 did not store the key
+        case {"defaults": "0.3"}:
+            return ["defaults", "split", "steps"]
+        case {"defaults": "0.39", "model": {"backbone": {"name": name}}} if name != "tiny":
+            return ["approval"]
+    return ["defaults"]
 
 
 def _is_complete(values: Mapping[str, Any]) -> bool:

@@ -10,8 +10,10 @@ import yaml
 from safetensors.torch import load_file
 
 import quorate
+from quorate.api.functions import read
 from quorate.data.image_contents import KEY_LENGTH, content_of
-from quorate.orchestrator.run import stored_experiment
+from quorate.orchestrator.run import continues, stored_experiment
+from quorate.schemas.experiment import Experiment
 from tests.support.objectives import command
 from tests.support.stored_format_11 import FILES, IMAGE, SAMPLE, SITES, assert_answers, open_simulations, open_sites
 from tests.support.stored_samples import open_sample
@@ -82,6 +84,12 @@ def test_an_interrupted_run_ends_as_it_did_then(expected, name, how):
         assert_says(report["accuracy"], then["accuracy"])
         resumed, finished = (load_file(f"runs/{one}/adapter.safetensors") for one in (run, f"{name}-finished"))
         torch.testing.assert_close(resumed, finished, rtol=1e-3, atol=1e-4)
+
+
+def test_a_run_with_the_last_defaults_keeps_the_backbone_that_its_file_leaves_out():
+    values = {"name": "r", "sites": ["a", "b"], "method": "logistic", "defaults": "0.39"}
+    stored = read(values | {"model": "tiny"}, None, {}).model_dump(mode="json") | {"defaults": "0.39"}
+    assert continues(Experiment.from_stored(stored), read(values, None, {}))
 
 
 @pytest.mark.parametrize("name", ["plain-logistic"])

@@ -80,9 +80,10 @@ def test_an_experiment_of_the_paper_keeps_its_settings(name):
     assert not (rounds.keep_latest or rounds.min_updates or rounds.max_staleness or rounds.tolerance)
 
 
-def test_the_file_of_a_run_gets_the_defaults_of_privacy_if_that_is_added():
+@pytest.mark.parametrize("privacy", [None, {"epsilon": 3, "unit": "image"}])
+def test_the_file_of_a_simulation_gets_the_defaults_of_private_sites_if_those_are_added(privacy):
     paint(Path("images"), per_class=5)
-    quorate.run(SHORT, model=BACKBONE, rounds={"versions": 1}, verbose=False)
+    quorate.run(SHORT, model=BACKBONE, privacy=privacy, rounds={"versions": 1}, verbose=False)
     copied = {"evaluate": yaml.safe_load(Path("runs/short/experiment.yaml").read_text())["evaluate"]}
     private = {"sites": SITES, "model": BACKBONE, "method": "logistic", "privacy": {"epsilon": 3, "unit": "image"}}
     scores = read(private | copied, None, {}).evaluate

@@ -40,7 +40,7 @@ def _checked(
             "name": "x",
             "sites": ["a"],
             "method": {"name": method, "params": params},
-            "model": {"prompts": [prompt]},
+            "model": {"backbone": {"name": "tiny"}, "prompts": [prompt]},
         }
     )
     fingerprint = features.backbone.fingerprint

@@ -237,7 +237,7 @@ def test_eighty_columns_are_enough_for_the_longest_name() -> None:
     lines = shown(found)
     assert max(map(len, lines)) <= 80
     assert lines[lines.index(long) + 1].endswith("300 B 1.0 kB 5.0")  # the whole name, above its figures
-    assert "b: fedclip, fp16, 6 of 8" in lines
+    assert "b: fedclip, fp16, 1 of 2" in lines
     assert any(line.startswith("b - a") and "+2.5 " in line for line in lines)  # 0.1 and -0.05
     assert not any("±" in line for line in lines[-5:]), "two seeds say too little for an interval"
     assert "an interval needs at least 3 seeds" in lines

@@ -131,10 +131,8 @@ def test_the_command_writes_the_picture_and_says_so(
 
 
 def test_a_picture_needs_no_quorum(file: Path, tmp_path: Path) -> None:
-    plot(file, tmp_path / "x.png", "rounds={in_flight: 99, quorum: 99, refill: at_arrival}")
+    plot(file, tmp_path / "x.png", "rounds={in_flight: 99, quorum: 99, floor: 99}")
     assert (tmp_path / "x.png").exists()
-    with pytest.raises(ConfigError, match=r"rounds\.floor is 99, but the experiment has only 3 owners"):
-        plot(file, tmp_path / "y.png", "rounds={in_flight: 99, quorum: 99, floor: 99}")
 
 
 @pytest.mark.parametrize("out", ["x.gif", "x", "no/such/folder/x.png"])

@@ -127,7 +127,6 @@ NO_SUM = "secure_aggregation={running_sum: false}"
         (["method=ridge", "model.inner_blocks=true"], "model.inner_blocks is true, but method ridge reads only"),
         (["method=fedavg", "rounds.tolerance=0.1"], "rounds.tolerance is 0.1, but method fedavg always makes all"),
         (["rounds.quorum=2", "rounds.floor=3"], "rounds: floor 3 must not be above quorum 2"),
-        (["rounds.floor=4"], "rounds.floor is 4, but the experiment has only 3 owners"),
         (["aggregator=krum"], "aggregator krum needs 5 updates, but the experiment has only 3 owners"),
         (["method=centralised", "rounds.in_flight=3"], "rounds.in_flight is 3, but method centralised lets one"),
         ([NO_SUM, "method.params.weight=images"], "method.params.weight has no effect, because all owners count alike"),

@@ -360,7 +360,7 @@ def test_the_last_set_wins_and_its_value_may_hold_an_equals_sign(write: Any) -> 
         ("method.params={lr: 1, lr: 2}", "key 'lr' is there twice"),
         ("a." * 40 + "a=1", "more than 32 levels deep"),
         ("seed=", "seed: "),
-        ("rounds.quorum=99", "rounds.quorum is 99, but the experiment has only 1 owner"),
+        ("rounds={in_flight: 8, quorum: 99}", "rounds: quorum 99 can never be reached"),
         ("data=null", "give either `data`"),
     ],
 )

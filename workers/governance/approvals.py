@@ -25,7 +25,7 @@ _SCHEDULE = {"sites", "rounds", "start_s", "pause_s", "simulate"}
 
 def terms_of(experiment: Experiment) -> dict[str, object]:
     """The part of an experiment that a site agrees to."""
-    return experiment.model_dump(mode="json", exclude=_SCHEDULE)
+    return experiment.model_dump(mode="json", exclude=_SCHEDULE | {"legacy"})
 
 
 def experiment_hash(experiment: Experiment) -> str:
@@ -68,8 +68,13 @@ class Approvals:
 
     def refuses(self, experiment: Experiment) -> bool:
         """Whether the owner has refused the experiment with `use_all_labels` or without. That outweighs an approval."""
-        hashes = _both_hashes(experiment) + _both_hashes(as_refused(experiment))
-        return any(exists(self._mark(form, "refused")) for form in hashes)
+        return self.refusal_of(experiment) is not None
+
+    def refusal_of(self, experiment: Experiment) -> str | None:
+        """The hash under which the owner has refused it. Its own approval outweighs the refusal of a stored form."""
+        stored = [] if self.covers(experiment) else _both_hashes(as_refused(experiment))
+        hashes = (experiment_hash(experiment), *_both_hashes(experiment), *stored)
+        return next((form for form in hashes if exists(self._mark(form, "refused"))), None)
 
     def covers(self, experiment: Experiment) -> bool:
         """Whether the owner has approved the experiment with `use_all_labels` or without. See `as_agreed`."""

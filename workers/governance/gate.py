@@ -94,8 +94,8 @@ class Gate:
         self._facts |= {"method": experiment.method.name[:256], "experiment": sha256}
         refusals.raise_first(refusals.of_task(self.site, task, experiment))
         self._check_budget(experiment)
-        if self._approvals.refuses(experiment):
-            raise Refused(f"its owner has refused experiment {sha256[:SHOWN]}")
+        if refused := self._approvals.refusal_of(experiment):
+            raise Refused(f"its owner has refused experiment {refused[:SHOWN]}")
         if self.site.policy.approve and not self._approvals.covers(experiment):
             self._approvals.request(task.run, experiment)
             message = f"the owner has not approved experiment {sha256[:SHOWN]} yet"
