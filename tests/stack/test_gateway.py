@@ -40,6 +40,7 @@ from quorate.schemas.base import canonical
 from quorate.schemas.causes import Stop
 from quorate.schemas.errors import StoreUnavailable
 from quorate.schemas.experiment import Setting
+from quorate.schemas.protocol import WIRE
 from quorate.schemas.site_terms import SiteTerms
 from quorate.schemas.waiting import KEY_HOLDER
 from quorate.workers.execution.site import machine_digest, site_secret
@@ -48,7 +49,7 @@ from tests.stack.public_coordinator import Coordinator, ready
 from tests.stack.servers import HANGS_S, eventually, needed, needs_haproxy, refusing_writes
 from tests.support.site_federation import ledger_of
 from tests.support.site_images import write_site_images
-from tests.support.toys import Office, experiment
+from tests.support.toys import Office, written
 from tests.support.up_process import said, up
 
 pytestmark = [pytest.mark.stack, pytest.mark.timeout(900)]
@@ -241,7 +242,7 @@ def test_flower_shows_why_a_site_fails_or_refuses_and_nothing_else_leaves(
     runtime, north = connect(read()), after_a_run.root / "north"
 
     def ask(name: str, backbone: str, *, is_late: bool = False) -> None:
-        office = Office(tmp_path, experiment(model={"backbone": {"name": backbone}}))
+        office = Office(tmp_path, written(model={"backbone": {"name": backbone}}))
         office.blobs = runtime.blobs
         office.setting = office.put(f"runs/toy/{name}.json", canonical(Setting(experiment=office.asked)))
         task = office.task("describe", name)
@@ -292,7 +293,7 @@ def test_a_site_can_neither_read_nor_forge_the_events_of_another(after_a_run: Co
         ):
             with pytest.raises(redis.exceptions.NoPermissionError):
                 site.execute_command(*command)
-        for event in ("not JSON", json.dumps(markup), json.dumps(forged)):
+        for event in ("not JSON", json.dumps(markup | {"wire": WIRE}), json.dumps(forged | {"wire": WIRE})):
             site.xadd(inbox("absent", EVENTS), {"event": event})
     eventually(lambda: f"absent:{victim}" in tasks(), "Flower has the forged event, under the name of its sender")
     assert tasks()[victim]["state"] == "SUCCESS" and tasks()[f"absent:{victim}"]["worker"] == "absent@x"

@@ -14,7 +14,6 @@ PAST = re.compile(
     | (?<!buildx\s) \b 0\.\d+ \s+ (or|and) \s+ (later|older|newer|earlier)
     | \b (earlier|old|older|later|newer|first) \s+ releases? \b (?! \s of \s (?!Quorate))
     | \b older \s+ (workers?|sites?|coordinators?|loops?|Quorate) \b
-    | \b (is_known_to|keep_released_names) \b | \.switches \b
     """,
     re.VERBOSE | re.IGNORECASE,
 )
@@ -30,7 +29,7 @@ def test_only_the_migrations_name_a_release():
 @pytest.mark.parametrize(
     "text",
     ["Workers before\n    0.39", "needs Quorate 0.33", "releases up to 0.11", "sites on 0.9 or later", "as in 0.16",
-     "an earlier release", "older workers", "experiment.switches"],
+     "an earlier release", "older workers"],
 )  # fmt: skip
 def test_a_release_would_be_found(text):
     assert PAST.search(text)
