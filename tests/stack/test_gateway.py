@@ -402,10 +402,12 @@ def submit_endless(coordinator: Coordinator, name: str) -> None:
     """Return when masked `logistic` at north and south has made a version."""
     (coordinator.root / "coordinator/endless.yaml").write_text(ENDLESS)
     coordinator.type(f"quorate submit endless.yaml --name {name}")
+    coordinator.type(f"quorate agree {name} north south west")  # sums of two, which also differ from those of `joint`
     job = Spool(coordinator.root / "coordinator" / FOLDER).job(name)
     eventually(lambda: (progress := job.progress()) and progress.version, "the run has a version")
 
 
+@pytest.mark.usefixtures("after_a_run")
 def test_the_waits_for_a_removed_key_holder_and_for_a_site_that_hangs_and_is_removed_end(
     coordinator: Coordinator, south: Child
 ) -> None:
