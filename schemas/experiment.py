@@ -308,7 +308,8 @@ class Experiment(Frozen):  # noqa: PLW1641  its parameters are dicts, so it has 
             continued = continued._inheriting(stored, ["model.prompts", "model.inner_blocks", "model.standardise"])
             continued = with_values(continued, {"model.classes": self.model.classes or stored.model.classes})
         if "defaults" in stored.legacy and self._written is not None:
-            return continued._inheriting(stored, ["evaluate.per_class"])._with_choices_of(stored, self._written)
+            once_chosen = continued._inheriting(stored, ["evaluate.per_class", "rounds.restart"])
+            return once_chosen._with_choices_of(stored, self._written)
         return continued._with_sizes_of(stored)
 
     def _with_choices_of(self, stored: "Experiment", written: frozenset[str]) -> Self:
