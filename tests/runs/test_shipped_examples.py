@@ -1,4 +1,4 @@
-"""Every experiment that comes with Quorate runs for one version with its own data, partition, method and rounds.
+"""Every experiment that comes with Quorate runs briefly with its own data, partition, method and rounds.
 
 A toy backbone saves the time to encode the images, and `shapes` draws fewer of them.
 """
@@ -14,6 +14,8 @@ from quorate.orchestrator.experiment.shipped import shipped_files
 from quorate.schemas.experiment import Data
 from tests.support.toys import paint, parquet
 
+VERSIONS = {"fedmd": 3}
+"""Its owners first distil for that version."""
 SHORTER = {"tripleplay": {"generator_steps": 1, "epochs": 1}}
 
 
@@ -30,7 +32,8 @@ def test_it_runs(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.chdir(tmp_path)
     experiment = read(name, None, {})
     data, public = experiment.data, experiment.public
-    changes: dict[str, Any] = {"rounds": {"versions": 1}, "evaluate": {"final": False}}
+    versions = VERSIONS.get(name, 1)
+    changes: dict[str, Any] = {"rounds": {"versions": versions}, "evaluate": {"final": False}}
     if data.name in ("folder", "huggingface"):  # their images are downloads
         changes["data"] = {"params": stand_in(data, tmp_path)}
     if data.name == "shapes":
@@ -39,4 +42,5 @@ def test_it_runs(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
         changes["public"] = {"params": {"per_class": 3}}
     if name in SHORTER:
         changes["method"] = {"params": SHORTER[name]}
-    assert quorate.run(name, verbose=False, model="tests.support.toys:ToyBackbone", **changes).details.version == 1
+    result = quorate.run(name, verbose=False, model="tests.support.toys:ToyBackbone", **changes)
+    assert result.details.version == versions
