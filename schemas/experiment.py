@@ -522,6 +522,7 @@ class SiteData(Frozen):
     aggregation with this key holder.
     endpoints: the URLs of black-box models to which an experiment may send the images of this site.
     share_domains: tell runs the names of the domains, which may be those of folders.
+    classes: the classes whose names the owner has confirmed. A site at the level `noise` names no others.
     policy: which runs the site works for, and what it tells them.
     """
 
@@ -532,4 +533,5 @@ class SiteData(Frozen):
     endpoints: tuple[str, ...] = Field(default=(), exclude_if=lambda urls: not urls)
     key_holder: Enrolment | None = Field(default=None, exclude_if=lambda enrolment: enrolment is None)
     share_domains: bool = Field(default=False, exclude_if=operator.not_)
+    classes: tuple[Label, ...] | None = Field(default=None, exclude_if=lambda classes: classes is None)
     policy: Policy = Field(default=Policy(), exclude_if=lambda policy: policy == Policy())

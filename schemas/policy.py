@@ -7,24 +7,34 @@ from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, mod
 
 from quorate.schemas.base import Frozen, Shown
 from quorate.schemas.migrations import sums
+from quorate.schemas.privacy import unit_word
 
 DELTA = 1e-5
+RUN_EPSILON, BUDGET = 8.0, 16.0
+"""The defaults at the level `noise`: the epsilon of one run, and that of all runs together."""
+
+Level = Literal["noise", "masks", "none"]
+"""How a site protects what leaves it, from the highest level to the lowest."""
 
 
 class Policy(Frozen):
-    """Which runs a site works for, and what it tells them. The default allows every run.
+    """Which runs a site works for, and what it tells them. By default it sends only differentially private numbers.
 
+    protection: what leaves the site: only differentially private numbers (`noise`), exact sums of three or more sites
+    (`masks`), or its own updates (`none`). Without this key, `epsilon` chooses `noise`, and `masks` chooses `masks`.
     methods: the methods that a run may use; null allows all.
     backbones: the backbones that a run may use, each as a plugin, a name on the hub, `MODEL:TAG` or a path of weights.
     masks: refuse runs without `secure_aggregation`.
     same_members: demand masks, and the same owners in every sum of a run, which then waits for all of them. The site
     also refuses a run whose first sum would single it out (docs/masked-rounds.md).
-    epsilon: demand differential privacy per image or patient, with this budget for all runs together.
-    delta: with `epsilon`, the largest delta that a run may use.
-    unit: with `epsilon`, `group` demands privacy per patient, and `image` accepts privacy per image or per patient.
-    accounting: with `epsilon`, `sum` charges each run its whole epsilon, and adds these up. `exact` charges only what
+    epsilon: with `noise`, the privacy budget of all runs together.
+    delta: with `noise`, the largest delta that a run may use.
+    unit: with `noise`, `auto` demands privacy per patient where the data name one, and else per image. `group` demands
+    a patient for every image, and `image` also accepts runs that protect only single images.
+    accounting: with `noise`, `sum` charges each run its whole epsilon, and adds these up. `exact` charges only what
     has left the site, and composes it exactly, so that more runs fit. `delta` then holds for all runs together,
-    except that a run adds its own if the ledger lacks its noise.
+    except that a run adds its own if the ledger lacks its noise. A policy with `epsilon` but without `protection` has
+    `sum`, and the unit `image`.
     per_class: whether scores per class may leave. min_count: the smallest number of images that may be reported.
     approve: each experiment waits for `quorate approve`.
     share_own_model: a model of this site's images alone may go to other sites, and theirs are scored here.
@@ -37,14 +47,15 @@ class Policy(Frozen):
     This site's sums for that label are then hidden among fewer owners, or not at all.
     """
 
+    protection: Level | None = None
     methods: tuple[Shown, ...] | None = None
     backbones: tuple[Shown, ...] | None = None
     masks: bool = False
     same_members: bool = False
-    epsilon: float | None = Field(default=None, gt=0)
+    epsilon: float | None = Field(default=BUDGET, gt=0)
     delta: float = Field(default=DELTA, gt=0, le=0.1)
-    unit: Literal["image", "group"] = "image"
-    accounting: Literal["sum", "exact"] = "sum"
+    unit: Literal["auto", "image", "group"] = "auto"
+    accounting: Literal["sum", "exact"] = "exact"
     per_class: bool = True
     min_count: int = Field(default=1, ge=1)
     approve: bool = False
@@ -56,15 +67,17 @@ class Policy(Frozen):
     @model_validator(mode="before")
     @classmethod
     def _migrate(cls, values: object) -> object:
-        return sums.policy(values)
+        values = sums.policy(values)
+        return _with_level(values) if isinstance(values, dict) else values
 
     @model_validator(mode="after")
-    def _check_epsilon(self) -> Self:
-        if self.epsilon is None and (self.delta, self.unit) != (DELTA, "image"):
-            raise ValueError("`delta` and `unit` have no effect without `epsilon`")
-        if self.epsilon is None and self.accounting == "exact":
-            raise ValueError("`accounting` has no effect without `epsilon`")
-        if self.share_own_model and (self.needs_masks or self.epsilon):
+    def _check_level(self) -> Self:
+        of_noise = (self.epsilon, self.delta, self.unit, self.accounting)
+        if self.level != "noise" and of_noise != (None, DELTA, "auto", "exact"):
+            raise ValueError("`epsilon`, `delta`, `unit` and `accounting` need `protection: noise`")
+        if self.level == "none" and (self.masks or self.same_members):
+            raise ValueError("`masks: true` contradicts `protection: none`: delete one of them")
+        if self.share_own_model and self.protection in ("noise", "masks"):
             raise ValueError("an own model has neither mask nor noise: leave out `share_own_model`")
         return self
 
@@ -74,9 +87,19 @@ class Policy(Frozen):
         return {key: value for key, value in serialise(self).items() if value != fields[key].default}
 
     @property
+    def level(self) -> Level:
+        """The level that the site enforces."""
+        return self.protection or "noise"
+
+    @property
+    def is_chosen(self) -> bool:
+        """Whether the owner has chosen the level."""
+        return self.protection is not None
+
+    @property
     def needs_masks(self) -> bool:
         """Whether only masked updates may leave."""
-        return self.masks or self.same_members
+        return self.masks or self.same_members or self.level == "masks"
 
     @property
     def allows_all_counts(self) -> bool:
@@ -111,11 +134,23 @@ class Policy(Frozen):
         if self.same_members:
             yield "every masked sum of a run has the same members, and its first sum may not single this site out"
         if self.epsilon:
+            unit = unit_word(self.unit)
             whose = "together" if self.accounting == "exact" else "each"
-            yield f"all runs spend epsilon {self.epsilon:g} per {self.unit} at most, with delta {self.delta:g} {whose}"
+            yield f"all runs spend epsilon {self.epsilon:g} per {unit} at most, with delta {self.delta:g} {whose}"
         if not self.per_class:
             yield "no scores per class leave"
         if self.min_count > 1:
             yield f"no count below {self.min_count} images leaves"
         if self.approve:
             yield "each experiment waits for `quorate approve`"
+
+
+def _with_level(values: dict[str, object]) -> dict[str, object]:
+    """The written keys, with the level that they imply and with its defaults."""
+    unset = [key for key in ("protection", "epsilon") if values.get(key) is None]
+    values = {key: value for key, value in values.items() if key not in unset}
+    if "protection" not in values and "epsilon" in values:
+        return {"protection": "noise", "accounting": "sum", "unit": "image"} | values
+    if values.get("masks") is True or values.get("same_members") is True:
+        values.setdefault("protection", "masks")
+    return values if values.get("protection", "noise") == "noise" else {"epsilon": None} | values

@@ -13,7 +13,7 @@ from quorate.schemas.protocol import WIRE
 Hex32 = Annotated[str, StringConstraints(pattern=r"^[0-9a-f]{64}$")]
 """32 bytes in hexadecimal digits."""
 
-Unit = Annotated[Literal["client", "image", "group"], Field(exclude_if=lambda unit: unit == "client")]
+Unit = Annotated[Literal["auto", "client", "image", "group"], Field(exclude_if=lambda unit: unit == "client")]
 """What differential privacy hides."""
 
 MIN_CLIP, MAX_CLIP = 1e-9, 1e9
@@ -38,7 +38,7 @@ SPLIT_NUMBERS = (
 
 def unit_word(unit: str) -> str:
     """What sentences call a unit of privacy."""
-    return "owner" if unit == "client" else unit
+    return {"client": "owner", "auto": "patient or image"}.get(unit, unit)
 
 
 class AdaptiveClip(Frozen):
@@ -58,9 +58,9 @@ class Privacy(Frozen):
 
     epsilon: the privacy budget of each unit for the whole run. A smaller one protects more, and costs more accuracy.
     delta: the slack of the guarantee. Keep it well below one divided by the number of units.
-    unit: what is hidden: all training images of an owner (`client`), one `image`, or one `group`, such as a patient.
-    With the last two, owners add the noise, `clip` (0.4) bounds a unit's gradient, and `participations` is
-    `rounds.versions`.
+    unit: what is hidden: one `image`, one `group` such as a patient, or all training images of an owner (`client`).
+    `auto` is the patient where the data name one, and else the image. Except with `client`, `clip` (0.4) bounds a
+    unit's gradient, and `participations` is `rounds.versions`.
     clip: the L2 norm to which a longer update is scaled down. The noise is proportional to it, so choose a little less
     than a typical update's norm. Prefer a small adapter, because every number gets the same noise.
     participations: the most updates that are aggregated per owner. Choose about `versions * quorum` / owners. The noise
@@ -74,7 +74,7 @@ class Privacy(Frozen):
 
     epsilon: float = Field(ge=0.01, le=10_000)
     delta: float = Field(default=1e-5, ge=1e-15, le=0.1)
-    unit: Literal["client", "image", "group"] = "client"
+    unit: Literal["auto", "client", "image", "group"] = "auto"
     clip: float = Field(default=0.1, ge=MIN_CLIP, le=MAX_CLIP)
     participations: int = Field(default=10, ge=1, le=MAX_PARTICIPATIONS)
     noise_multiplier: float | None = Field(default=None, ge=0.01, le=1e6)
@@ -89,14 +89,14 @@ class Privacy(Frozen):
     @model_validator(mode="before")
     @classmethod
     def _follow_unit(cls, value: object) -> object:
-        if isinstance(value, dict) and value.get("unit") in ("image", "group"):
+        if isinstance(value, dict) and value.get("unit") != "client":
             return {"clip": UNIT_CLIP, "noise_by": "clients"} | value
         return value
 
     @model_validator(mode="after")
     def _check_unit(self) -> Self:
         if self.is_per_unit and (self.noise_by == "server" or self.adaptive_clip):
-            raise ValueError(f"leave out noise_by and adaptive_clip: owners clip and add the noise per {self.unit}")
+            raise ValueError(f"leave out noise_by and adaptive_clip: owners add the noise per {unit_word(self.unit)}")
         return self
 
 

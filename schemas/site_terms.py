@@ -26,7 +26,7 @@ class SiteTerms(Frozen):
     epsilon: float | None = Field(default=None, gt=0)
     left: float = Field(default=0.0, ge=0, le=1e9)
     delta: float = DELTA
-    unit: Literal["image", "group"] = "image"
+    unit: Literal["auto", "image", "group"] = "image"
     is_enrolled: bool = False
     needs_masks: bool = False
     has_groups: bool | None = None
@@ -83,7 +83,7 @@ def _against(experiment: Experiment, terms: SiteTerms) -> Iterator[str]:
         yield "sends only masked updates (set secure_aggregation: true)"
     if not terms.epsilon:
         return
-    if privacy is None or privacy.unit not in ("group", terms.unit):
+    if privacy is None or not privacy.is_per_unit or (terms.unit == "group" != privacy.unit):
         yield f"requires privacy per {terms.unit} (`quorate init --epsilon` writes such a run)"
     elif privacy.delta > terms.delta:
         yield f"allows delta {terms.delta:g} at most (lower privacy.delta)"

@@ -6,6 +6,8 @@ They leave out keys that are off. The schema's plain defaults are those values, 
 from collections.abc import Mapping
 from typing import Any
 
+from quorate.schemas.migrations.messages import without
+
 LAST_DEFAULTS = "0.39"
 """The value of `defaults` that stood for today's settings."""
 
@@ -21,7 +23,10 @@ def submitted(values: Any) -> Any:
     """Return today's form of an experiment that waits for its loop."""
     if not isinstance(values, Mapping):
         return values
-    return {key: value for key, value in values.items() if key != "defaults"}
+    today = without(dict(values), "defaults")
+    if isinstance(privacy := values.get("privacy"), Mapping):
+        today["privacy"] = {"unit": "client", **privacy}
+    return today
 
 
 def written(values: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]]:
@@ -29,8 +34,7 @@ def written(values: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]]:
 
     The file may be the experiment.yaml of a migrated run. A new run from it has today's behaviour.
     """
-    today = {key: value for key, value in submitted(values).items() if key != "legacy"}
-    return today, about_defaults(values.get("defaults"))
+    return without(dict(values), "defaults", "legacy"), about_defaults(values.get("defaults"))
 
 
 def about_defaults(value: object) -> list[str]:

@@ -14,11 +14,12 @@ from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.experiment import Data
 from quorate.schemas.messages import ALL
 from quorate.schemas.policy import Policy
 from quorate.workers.governance import refusals
 from tests.support.messages import TASK
+from tests.support.policies import site_data
 
 DIM, INNER_WIDTHS, CLASSES = 16, (12, 12), 3
 NARROW = {"name": "fedclip", "params": {"preset": "narrow"}}
@@ -165,7 +166,7 @@ def test_a_change_that_the_default_preset_cannot_bear_drops_it_with_a_note(chang
 def test_a_site_that_refuses_inner_blocks_sends_no_moments():
     policy, plain = Policy(inner_blocks=False), joint(model={"inner_blocks": False})
     assert not any("deviation" in item.what for item in disclosures(plain.model_dump(mode="json"), policy))
-    (refused,) = refusals.of_task(SiteData(data=Data(), policy=policy), TASK, plain)
+    (refused,) = refusals.of_task(site_data(data=Data(), policy=policy), TASK, plain)
     assert "preset narrow" in str(refused)
 
 

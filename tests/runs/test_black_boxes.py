@@ -19,9 +19,10 @@ from quorate.infra.plugins import load
 from quorate.learning.methods._black_box import BlackBox, Querying, black_box
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.experiment import Data
 from quorate.workers.execution.site import Site
 from quorate.workers.governance.ledger import Ledger
+from tests.support.policies import site_data
 from tests.support.toys import paint, setting
 from tests.support.worker_bench import Bench
 
@@ -150,7 +151,7 @@ def test_a_site_uses_only_the_black_boxes_that_it_lists(service: Service, tmp_pa
     data = Data(params={"root": str(paint(tmp_path / "images"))})
 
     def bench(name: str, asked: str, listed: str) -> Bench:
-        site = SiteData(data=data, private=tmp_path / "kept", plugins=(TOY,), endpoints=(listed,))
+        site = site_data(data=data, private=tmp_path / "kept", plugins=(TOY,), endpoints=(listed,))
         return Bench(tmp_path, name, Site("north", site), method=zoopfl(asked))
 
     for key, asked in {"endpoints": f"{service.url}/other", "plugins": FUNCTION}.items():

@@ -14,12 +14,12 @@ from quorate.orchestrator.experiment.fold_rules import against_folds
 from quorate.orchestrator.experiment.loader import parse_experiment, plan
 from quorate.orchestrator.storage.model_lookup import Wanted, in_store
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import SiteData
 from quorate.workers.governance.approvals import Approvals, as_agreed, experiment_hash
 from quorate.workers.scoring import alone
 from tests.support import late_site
 from tests.support.crashes import assert_survives_crashes
 from tests.support.objectives import command
+from tests.support.policies import site_data
 from tests.support.site_federation import TOY, Federation, ledger_of
 from tests.support.small_runs import QUORUM, SLOW, small
 from tests.support.toys import experiment, paint, table
@@ -214,7 +214,7 @@ def test_masked_folds_of_many_classes_with_inner_blocks_are_too_large(classes, i
 def test_a_policy_without_cross_validation_also_keeps_the_validation_images_out_of_a_private_run():
     private = experiment(privacy={"epsilon": 3, "unit": "image"}, **ALL_LABELS)
     for policy, uses_all in (({"cross_validation": False}, False), ({"min_count": 5}, False), ({}, True)):
-        assert as_agreed(private, SiteData(data={}, policy=policy)).use_all_labels == uses_all
+        assert as_agreed(private, site_data(data={}, policy=policy)).use_all_labels == uses_all
 
 
 def test_an_approval_without_the_key_keeps_the_split_and_one_that_is_revoked_stops_the_folds(tmp_path):

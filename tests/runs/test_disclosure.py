@@ -23,7 +23,7 @@ from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.activity import Activity
 from quorate.schemas.base import Choice
 from quorate.schemas.disclosure import DISCLOSURES, POOL_ONLY, TRAINING, disclosures, markdown_table
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.experiment import Data
 from quorate.schemas.messages import ALL, ClientSlot, Description, Manifest, TaskFailure
 from quorate.schemas.privacy import Privacy
 from quorate.schemas.scores._paired import Asked
@@ -35,6 +35,7 @@ from quorate.workers.execution.site import Claim, Site, claimed, site_secret
 from quorate.workers.governance.kept_results import KeptResults
 from tests.support.card_data import DESCRIBED, SPLIT, event, told
 from tests.support.late_site import go
+from tests.support.policies import site_data
 from tests.support.toys import client, experiment, paint, setting
 from tests.support.worker_bench import Bench
 
@@ -70,7 +71,9 @@ def filled(value: Any) -> Iterator[Field]:
 @pytest.fixture
 def site(tmp_path: Path) -> Site:
     data = Data(params={"root": str(paint(tmp_path / "images", domains=("case-4701", "case-4702")))})
-    return Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",)))
+    return Site(
+        "north", site_data(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",))
+    )
 
 
 def test_the_list_has_exactly_the_fields_of_all_messages() -> None:

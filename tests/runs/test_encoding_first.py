@@ -15,12 +15,13 @@ from quorate.infra.queues.bus import POOL
 from quorate.orchestrator.engine.core.rules import Rules
 from quorate.orchestrator.engine.core.site_status import ABSENT_S
 from quorate.orchestrator.engine.effects.context import Context
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.experiment import Data
 from quorate.schemas.messages import STARTING, Task
 from quorate.workers.execution import cache_filler, targets
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
 from tests.support.hospitals import BACKBONE, Federation, Trouble, federated, painted
+from tests.support.policies import site_data
 from tests.support.toys import ToyBackbone, paint, table
 from tests.support.worker_bench import Bench
 
@@ -123,7 +124,7 @@ def test_in_a_run_with_sites_the_pool_encodes_the_public_images_and_no_site_does
 ) -> None:
     changes = {"data": None, "sites": ["east"], "method": {"name": "feddf"}, "public": public(tmp_path / "public")}
     pool = Bench(tmp_path, "pool", **changes)
-    data = SiteData(data=Data(params={"root": str(tmp_path / "images" / "flat")}), plugins=(BACKBONE,))
+    data = site_data(data=Data(params={"root": str(tmp_path / "images" / "flat")}), plugins=(BACKBONE,))
     east = Bench(tmp_path, "east", Site("east", data), **changes)
     for bench, images in ((pool, 6), (east, 30)):
         assert sum(bench.do(bench.office.task("encode", f"t{n}")).encodes for n in range(10)) == images
@@ -153,7 +154,7 @@ def test_a_late_site_encodes_its_captions_before_it_joins_and_asks_for_more_time
     make_slow(monkeypatch, 0)
     monkeypatch.setattr(cache_filler, "LATE_SHARE", 0)
     monkeypatch.setattr(cache_filler, "LAST_SHARE", 0)
-    data = SiteData(data=Data(**captioned(tmp_path / "images")), plugins=(BACKBONE,))
+    data = site_data(data=Data(**captioned(tmp_path / "images")), plugins=(BACKBONE,))
     bench = Bench(tmp_path, site=Site("elsewhere", data), objective="captions", method={"name": "fedavg"})
     texts = []
     for attempt in range(1, 24):  # twelve chunks of images and twelve of captions; one attempt has one of each
@@ -166,7 +167,7 @@ def test_a_late_site_encodes_with_the_backbone_of_its_own_adapter(
     encoded: Encoded, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     make_slow(monkeypatch, 1)
-    data = SiteData(data=Data(params={"root": str(paint(tmp_path / "images") / "flat")}), plugins=(BACKBONE,))
+    data = site_data(data=Data(params={"root": str(paint(tmp_path / "images") / "flat")}), plugins=(BACKBONE,))
     adapters = {"all": {}, "other": {"backbone": OTHER, "clients": ["elsewhere"]}}
     bench = Bench(tmp_path, site=Site("elsewhere", data), method={"name": "fedmd", "params": {"adapters": adapters}})
     bench.do(bench.office.task("describe", "t"))

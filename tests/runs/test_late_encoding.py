@@ -10,10 +10,11 @@ from quorate.data.encoding.encoding_progress import Step, reporting_to
 from quorate.orchestrator.engine.core.site_status import ABSENT_S
 from quorate.orchestrator.engine.effects import encoding
 from quorate.schemas.errors import StillEncoding
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.experiment import Data
 from quorate.workers.execution import cache_filler
 from quorate.workers.execution.site import Site
 from tests.support.hospitals import BACKBONE, Federation, Trouble, federated, painted
+from tests.support.policies import site_data
 from tests.support.small_runs import events
 from tests.support.toys import TOY, ToyBackbone
 from tests.support.worker_bench import Bench
@@ -91,7 +92,9 @@ def test_a_cache_that_failed_once_keeps_features_again(images: Path, tmp_path: P
 
 
 def test_without_a_working_cache_nothing_is_encoded_in_advance(images: Path, tmp_path: Path) -> None:
-    data = SiteData(data=Data(params={"root": str(images / "east")}), private=tmp_path / "private", plugins=(BACKBONE,))
+    data = site_data(
+        data=Data(params={"root": str(images / "east")}), private=tmp_path / "private", plugins=(BACKBONE,)
+    )
     bench, steps = Bench(tmp_path, site=Site("elsewhere", data)), list[Step]()
     (tmp_path / "w1" / "cache").mkdir()
     (tmp_path / "w1" / "cache" / "features").write_text("in the way")

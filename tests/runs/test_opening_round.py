@@ -21,12 +21,13 @@ from quorate.learning.standardised import LENGTH, MOMENTS, OF_EMBEDDING
 from quorate.orchestrator.experiment.defaults import with_defaults
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.experiment import Data
 from quorate.schemas.policy import Policy
 from quorate.workers.governance import refusals
 from tests.support import four_sites, stripes
 from tests.support.four_sites import FOUR, four, images, joint
 from tests.support.hospitals import BACKBONE, Trouble, assert_sites_survive_crashes
+from tests.support.policies import site_data
 from tests.support.site_federation import command
 from tests.support.stripes import files, folder, run, share_right
 
@@ -214,7 +215,7 @@ def test_a_late_site_trains_with_the_moments_of_the_others(images, tmp_path, sen
 
 
 def test_start_from_does_not_waive_the_policy():
-    site = SiteData(data=Data(), policy=Policy(inner_blocks=False))
+    site = site_data(data=Data(), policy=Policy(inner_blocks=False))
     experiment = at_sites().model_copy(update={"start_from": "first@0"})
     (refusal,) = refusals.of_task(site, SimpleNamespace(kind="train"), experiment)
     assert "opening round" in refusal.message

@@ -24,7 +24,7 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import MaskRefused, StoreError
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.experiment import Data
 from quorate.schemas.messages import Description, Task
 from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
 from quorate.use.export import _card_privacy
@@ -33,6 +33,7 @@ from quorate.workers.execution.worker import Worker
 from quorate.workers.privacy import answers
 from quorate.workers.privacy.protected_update import MASKED
 from tests.support.embedded import Fuse, Fused, Killed, ignore, run
+from tests.support.policies import site_data
 from tests.support.private_site import METHOD, PLUGINS, PRIVACY, ROUNDS, Hospital, folder
 from tests.support.run_audit import whole
 from tests.support.small_runs import events, small
@@ -178,7 +179,7 @@ class Sites:
         self.stream: Any = Fused(FileStream(root / "state", self.clock), fuse, "append")
         state, self.workers = FileState(root / "state"), dict[str, Callable[[str], None]]()
         for name, domain in zip(SITES, sorted(images.iterdir()), strict=True):
-            site = Site(name, SiteData(data=folder(domain), private=root / name, plugins=PLUGINS))
+            site = Site(name, site_data(data=folder(domain), private=root / name, plugins=PLUGINS))
             self.workers[name] = Worker(name=name, stream=self.stream, state=state, cache=root, site=site).handle
         blobs: Any = Fused(FileBlobs(root / "blobs"), fuse, "put")
         self.runtime = Runtime(blobs=blobs, state=state, stream=self.stream, bus=self, key_holder=f"file:{root}/keys")

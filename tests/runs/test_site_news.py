@@ -18,13 +18,13 @@ from quorate.orchestrator.monitoring.site_notices import SiteNotices
 from quorate.reports import site_news, site_runs
 from quorate.reports.site_news import SiteNews
 from quorate.schemas.base import canonical
-from quorate.schemas.experiment import SiteData
 from quorate.schemas.privacy import MaskRequest, Terms
 from quorate.schemas.withdrawals import final_line, pause_line, state_line
 from quorate.workers.governance import run_states
 from quorate.workers.governance.approvals import Approvals
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.kept_results import KeptResults
+from tests.support.policies import site_data
 from tests.support.site_federation import Federation, command
 from tests.support.toys import experiment
 
@@ -224,7 +224,7 @@ def test_only_a_terminal_hides_the_log_and_never_its_warnings(is_terminal, verbo
 
 def test_an_exposure_is_one_plain_line_and_no_line_of_the_log(owner):
     logs.setup("warning", stream=(terminal := Terminal()))
-    site = SiteData(data={"params": {"root": "images"}}, private=owner.private)
+    site = site_data(data={"params": {"root": "images"}}, private=owner.private)
     for _ in range(2):
         gate = Gate(site, None)
         gate.begin(SimpleNamespace(run="jan", task_id="v1-north", kind="train", base=1))

@@ -9,10 +9,11 @@ from pydantic import SecretStr
 
 from quorate.schemas.base import Choice
 from quorate.schemas.decisions import Asked, Joined
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.experiment import Data
 from quorate.schemas.messages import BlobRef, Description, Grant, Manifest, Split, UploadTarget
 from quorate.schemas.run_records import Event, OpenTask
 from quorate.workers.execution.site import Site
+from tests.support.policies import site_data
 from tests.support.stage import Stage
 from tests.support.toys import COLOURS, TOY, experiment, paint, written
 from tests.support.worker_bench import Bench
@@ -134,7 +135,9 @@ def test_a_site_works_for_whoever_writes_into_its_queue(tmp_path: Path) -> None:
 
 
 def _site(tmp_path: Path, data: Data) -> Site:
-    return Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",)))
+    return Site(
+        "north", site_data(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",))
+    )
 
 
 def test_a_worker_of_the_pool_reads_any_folder_and_loads_any_plugin_for_him(

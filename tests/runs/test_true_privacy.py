@@ -31,13 +31,14 @@ from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import run_folder
 from quorate.reports import short_report
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.experiment import Data
 from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores
 from quorate.status import live_page, run_rows
 from quorate.status.snapshot import Snapshot
 from quorate.use.export import model_card
 from quorate.workers.privacy.weak_units import Promise, WeakUnits
 from tests.support.hospitals import BACKBONE, SITES, Federation
+from tests.support.policies import site_data
 from tests.support.toys import paint, table
 
 PRIVACY = {"epsilon": 3, "unit": "image"}
@@ -202,7 +203,7 @@ def test_a_refusal_names_only_the_keys_that_were_changed(changes, named):
 def test_a_site_is_warned_by_its_check_only_if_it_has_a_budget(tmp_path):
     data = Data(params={"root": str(with_copies(tmp_path) / "north")})
     for policy, kind in (({"epsilon": 3}, "warnings"), ({}, "facts")):
-        checks.check_site(SiteData(data=data, policy=policy), settings.read(), findings := Findings(quiet=True))
+        checks.check_site(site_data(data=data, policy=policy), settings.read(), findings := Findings(quiet=True))
         assert_bound(" ".join(getattr(findings, kind)), 10)
         assert any("epsilon" in warning for warning in findings.warnings) == bool(policy)
 

@@ -35,7 +35,6 @@ from quorate.orchestrator.storage.run_folder import FOLDER, REPORT
 from quorate.reports import site_runs
 from quorate.schemas.decisions import Started
 from quorate.schemas.errors import Refused
-from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import Event, OpenTask
 from quorate.schemas.site_records import ApprovalRequest
@@ -52,6 +51,7 @@ from tests.support.formats import assert_recorded
 from tests.support.hospitals import PENDING, federated, painted
 from tests.support.hospitals import Federation as Hospitals
 from tests.support.hospitals import Trouble as Failing
+from tests.support.policies import site_data
 from tests.support.site_federation import Federation, command, site_in
 from tests.support.states import applied, set_site, state_of
 
@@ -331,7 +331,7 @@ def test_a_refusal_holds_with_all_labels_and_without_until_either_is_approved(tm
     refused, other = (federated().with_all_labels(uses) for uses in (uses_all, not uses_all))
     approvals = waiting_site(tmp_path, monkeypatch, refused)
     approvals.request("r", other)
-    gate = Gate(SiteData(data={}, private=tmp_path / "private", policy={"approve": True}), None)
+    gate = Gate(site_data(data={}, private=tmp_path / "private", policy={"approve": True}), None)
     monkeypatch.setattr("quorate.workers.governance.refusals.of_task", lambda *_: iter(()))
     approvals.approve(experiment_hash(other))
     approvals.refuse(experiment_hash(refused))
@@ -367,5 +367,5 @@ def test_the_five_lines_follow_the_experiment_and_the_policy(changes, site, head
     made = federated(evaluate={"personal": False})
     made = type(made).model_validate(made.model_dump() | changes)
     request = ApprovalRequest(run="r", time="2026-01-01T00:00:00Z", experiment=made)
-    lines = summary(request, SiteData(data={}, **site))
+    lines = summary(request, site_data(data={}, **site))
     assert lines[heading].startswith(line) and max(map(len, lines.values())) <= 80 - len("Asks you to: ")

@@ -17,6 +17,7 @@ from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import parse_experiment, plan
 from quorate.workers.execution.site import Site, read_site
 from quorate.workers.execution.worker import Worker
+from tests.support.policies import unprotected
 from tests.support.site_federation import TOY, Federation
 
 FINDINGS = ("boat", "fish", "star")
@@ -56,7 +57,8 @@ class Hospitals(Federation):
             self.truth[name] = write_table(root / name, own, seed=seed, **drawing)
             data = {"name": "csv", "params": {"file": "labels.csv", "label_columns": list(own)}}
             file = root / name / "site.yaml"
-            file.write_text(yaml.safe_dump({"data": data, "plugins": [TOY], "policy": (policies or {}).get(name, {})}))
+            policy = unprotected((policies or {}).get(name))
+            file.write_text(yaml.safe_dump({"data": data, "plugins": [TOY], "policy": policy}))
             site = Site(name, read_site(file))
             self.workers[name] = Worker(name="w", stream=self.stream, state=self.state, cache=root / "cache", site=site)
 

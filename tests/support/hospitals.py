@@ -20,13 +20,14 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import agreements
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome
-from quorate.schemas.experiment import Data, Experiment, SiteData
+from quorate.schemas.experiment import Data, Experiment
 from quorate.schemas.messages import Grant, Task, TaskFailure
 from quorate.schemas.run_records import Event
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
 from tests.support.crashes import NEVER, places
 from tests.support.embedded import Fuse, Fused, Killed, ignore
+from tests.support.policies import site_data
 from tests.support.run_audit import whole
 from tests.support.tiers import Sweep
 from tests.support.toys import paint
@@ -184,7 +185,7 @@ class Bus:
             root = self.federation.root
             data = Data(params={"root": str(self.federation.images / name)}, partition=self.federation.partition)
             own = {"data": data, "private": root / name, "plugins": (*PLUGINS, *self.federation.plugins)}
-            site = Site(name, SiteData(**own | self.federation.settings.get(name, {})))
+            site = Site(name, site_data(**own | self.federation.settings.get(name, {})))
             self.workers[name] = Worker(
                 name=name, stream=self.stream, state=self.state, cache=root / "cache", site=site
             )

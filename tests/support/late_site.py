@@ -16,12 +16,13 @@ from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.base import Choice, canonical
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.experiment import Data
 from quorate.schemas.messages import Description, Manifest, Split, Task, TaskFailure
 from quorate.schemas.run_records import Event
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
 from tests.support.embedded import Fuse, Fused, ignore
+from tests.support.policies import site_data
 from tests.support.run_audit import whole
 from tests.support.toys import ToyBackbone, experiment
 
@@ -56,7 +57,7 @@ class Sites:
     def _worker(self, name: str, root: Path, images: Path) -> Worker:
         hold_out = {"early": ("noisy", "striped"), "late": ("flat",)}[name]
         data = Data(params={"root": str(images)}, hold_out=hold_out, partition=Choice(name="by_domain"))
-        site = SiteData(data=data, private=root / name, plugins=("tests.support.toys:ToyBackbone",))
+        site = site_data(data=data, private=root / name, plugins=("tests.support.toys:ToyBackbone",))
         return Worker(name=name, stream=self.stream, state=self.state, cache=root / "cache", site=Site(name, site))
 
     def send(self, task: Task, site: str | None) -> None:

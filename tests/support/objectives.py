@@ -10,9 +10,9 @@ from quorate.infra.plugins import names, plugin_class
 from quorate.infra.state_store.state import FileState
 from quorate.infra.state_store.stream import FileStream
 from quorate.learning import methods
-from quorate.schemas.experiment import SiteData
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
+from tests.support.policies import site_data
 
 TEXTS = ["a boat", "a fish beside a star", "a tree"]
 METHODS = {name: plugin_class(methods.__name__, name).traits.objectives for name in names(methods.__name__)}
@@ -32,7 +32,7 @@ class RecordedSite:
     def __init__(self, folder, data, **keys):
         self.folder, self.clock, self.sent = folder, VirtualClock(), set()
         self.stream, self.state = FileStream(folder / "state", self.clock), FileState(folder / "state")
-        site = Site("clinic", SiteData(data=data, **keys))
+        site = Site("clinic", site_data(data=data, **keys))
         self.worker = Worker(name="w", stream=self.stream, state=self.state, cache=Path("cache"), site=site)
 
     def send(self, task, site):

@@ -8,10 +8,11 @@ import torch
 from quorate.compute.tensors import unpack
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.orchestrator.privacy.key_holder import KeyHolder
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.experiment import Data
 from quorate.schemas.messages import BlobRef, Task
 from quorate.schemas.privacy import Protection
 from quorate.workers.execution.site import Site
+from tests.support.policies import site_data
 from tests.support.worker_bench import Bench
 
 METHOD = {"name": "clipped_logistic"}
@@ -24,7 +25,7 @@ class Hospital:
     """A site, and an orchestrator that asks it whatever a test wants."""
 
     def __init__(self, root: Path, data: Data, name: str = "w1", site_name: str = "north", **changes: Any) -> None:
-        own = SiteData(data=data, private=root / "private", plugins=PLUGINS, policy=changes.pop("policy", {}))
+        own = site_data(data=data, private=root / "private", plugins=PLUGINS, policy=changes.pop("policy", {}))
         self.name, site = site_name, Site(site_name, own)
         self.bench = Bench(root, name, site, **{"method": METHOD, "privacy": PRIVACY, "rounds": ROUNDS} | changes)
         self.office, self.asked = self.bench.office, 0

@@ -20,6 +20,7 @@ from quorate.schemas.site_records import SentRecord
 from quorate.workers.execution.site import Site, read_site
 from quorate.workers.execution.worker import Worker
 from quorate.workers.governance.ledger import Ledger
+from tests.support.policies import unprotected
 from tests.support.toys import experiment, paint
 
 TOY = "tests.support.toys:ToyBackbone"
@@ -30,7 +31,12 @@ def site_in(folder: Path, name: str = "north", per_class: int = 10, **keys: Any)
     """A site whose images and site.yaml are in this folder. keys: of that file."""
     if not (folder / "images").exists():
         paint(folder / "images", domains=(DOMAINS[name],), per_class=per_class)
-    values = {"data": {"params": {"root": "images"}}, "plugins": [TOY], **keys}
+    values = {
+        "data": {"params": {"root": "images"}},
+        "plugins": [TOY],
+        **keys,
+        "policy": unprotected(keys.get("policy")),
+    }
     (folder / "site.yaml").write_text(yaml.safe_dump(values))
     return Site(name, read_site(folder / "site.yaml"))
 

@@ -4,11 +4,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.experiment import Data
 from quorate.workers.execution import bandwidth
 from quorate.workers.execution.bandwidth import BandwidthMeter, too_slow
 from quorate.workers.execution.failures import failure_code, public_message
 from quorate.workers.execution.site import Site
+from tests.support.policies import site_data
 
 MBIT = 1_000_000 / 8
 
@@ -96,5 +97,5 @@ def test_what_is_said_names_the_reason_and_the_cure() -> None:
 
 def test_a_site_may_say_it_too() -> None:
     said = too_slow(351_000_000, 10 * MBIT, 60.0, "rounds.deadline_s", other_s=281.0)
-    assert public_message(said, Site("clinic", SiteData(data=Data()))) == str(said)
+    assert public_message(said, Site("clinic", site_data(data=Data()))) == str(said)
     assert failure_code(said) == "infra"  # another worker may have a better line

@@ -24,10 +24,11 @@ from quorate.infra.state_store.state import FileState
 from quorate.infra.state_store.stream import FileStream
 from quorate.schemas.base import Choice, Frozen, canonical
 from quorate.schemas.errors import DataError
-from quorate.schemas.experiment import Data, Setting, SiteData
+from quorate.schemas.experiment import Data, Setting
 from quorate.workers.execution.run_data import RunData
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
+from tests.support.policies import site_data
 from tests.support.toys import Office, experiment, paint
 
 
@@ -235,7 +236,7 @@ def test_a_run_on_a_given_split_says_that_it_tests_on_copies(tmp_path: Path) -> 
     _, changes = RunData(setting, "run", tmp_path, None).begin()
     assert changes and changes.copied == 20
     with capture_logs() as logs:
-        sent = RunData(setting, "run", tmp_path, Site("clinic", SiteData(data=data, private=tmp_path))).begin()
+        sent = RunData(setting, "run", tmp_path, Site("clinic", site_data(data=data, private=tmp_path))).begin()
     assert sent == (None, None) and [log["copied"] for log in logs] == [20]
     assert len(list(find_overlap(read_owners(data, seed=0, cache=tmp_path).clients.values()))) == 20
 
@@ -249,7 +250,7 @@ def test_a_picture_in_two_classes_is_named(tmp_path: Path) -> None:
 
 def test_a_site_keeps_the_record_of_a_run_that_began_with_copies_in_two_parts(tmp_path: Path) -> None:
     data = Data(params={"root": str(copied(tmp_path / "images"))})
-    records, site = SiteRecords(tmp_path), Site("clinic", SiteData(data=data, private=tmp_path))
+    records, site = SiteRecords(tmp_path), Site("clinic", site_data(data=data, private=tmp_path))
     records.write("run", record := Splitter(data, 0, "clinic").decide(read_images(data, tmp_path))[0])
     RunData(Setting(experiment=experiment()), "run", tmp_path / "cache", site).begin()
     assert records.read("run").without_labels() == record
@@ -260,7 +261,7 @@ def test_no_name_or_hash_of_a_group_leaves_a_site_even_in_an_error(tmp_path: Pat
     params, partition = {"root": str(paint(tmp_path / "images"))}, Choice(name="iid", params={"clients": clients})
     data = Data(name=f"{__name__}:Patients", params=params, partition=partition)
     plugins, sent = (data.name, "tests.support.toys:ToyBackbone"), tmp_path / "sent"
-    site = Site("clinic", SiteData(data=data, private=tmp_path / "private", plugins=plugins))
+    site = Site("clinic", site_data(data=data, private=tmp_path / "private", plugins=plugins))
     office, stream = Office(sent, experiment()), FileStream(sent / "stream", VirtualClock())
     worker = Worker(name="w", stream=stream, state=FileState(sent / "state"), cache=tmp_path / "cache", site=site)
     worker.handle(office.task("describe", "t").model_dump_json())

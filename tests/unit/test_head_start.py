@@ -8,11 +8,12 @@ import pytest
 from quorate.data.encoding.features import Features
 from quorate.infra import activity
 from quorate.schemas.base import canonical
-from quorate.schemas.experiment import Data, Setting, SiteData
+from quorate.schemas.experiment import Data, Setting
 from quorate.schemas.withdrawals import MARKS, state_line, states_id
 from quorate.workers.execution import idle_gpu, targets
 from quorate.workers.execution.site import Site
 from quorate.workers.governance.approvals import Approvals
+from tests.support.policies import site_data
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.toys import paint, table
 from tests.support.up_process import eventually
@@ -44,7 +45,7 @@ def encoder(monkeypatch):
 def site_bench(tmp: Path, state: str = "running", data=None, objective="single_label", **settings) -> Bench:
     """A site and a run that has not agreed on its classes."""
     data = data or Data(params={"root": paint(tmp / "own", domains=["east"], per_class=PER_CLASS) / "east"})
-    site = Site("east", SiteData(data=data, private=tmp / "private", plugins=(SLOW_BACKBONE,), **settings))
+    site = Site("east", site_data(data=data, private=tmp / "private", plugins=(SLOW_BACKBONE,), **settings))
     bench = Bench(tmp, site=site, sites=["east"], model=SLOW_BACKBONE, objective=objective, method={"name": "fedavg"})
     draft = bench.office.put("draft.json", canonical(Setting(experiment=bench.office.asked)))
     bench.agreed, bench.office.setting = bench.office.setting, draft

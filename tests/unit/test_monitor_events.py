@@ -27,7 +27,7 @@ from quorate.schemas.errors import (
     StillEncoding,
     StoreError,
 )
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.experiment import Data
 from quorate.schemas.exposure import Notice
 from quorate.schemas.messages import ClientResult, to_loop
 from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
@@ -37,6 +37,7 @@ from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
 from quorate.workers.governance.ledger import Ledger
 from tests.support.messages import FAILURE, MANIFEST, TASK
+from tests.support.policies import site_data
 from tests.support.site_federation import command
 
 
@@ -88,7 +89,7 @@ NOTICE = TASK.model_copy(
 
 def site_process(folder: Path) -> Process:
     answers = LastAnswer(MagicMock())
-    site = Site("north", SiteData(data=Data(params={"root": str(folder)}), private=folder / "private"))
+    site = Site("north", site_data(data=Data(params={"root": str(folder)}), private=folder / "private"))
     worker = Worker(name="north", stream=answers, state=MagicMock(), cache=folder / "cache", site=site)
     return Process("north", site="north", _worker=worker, _answers=answers)
 

@@ -18,10 +18,11 @@ from quorate.data.splitting.owners import read_owners
 from quorate.data.splitting.run_split import Splitter
 from quorate.data.train_test_split import PARTS
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.schemas.experiment import Data, Setting, SiteData
+from quorate.schemas.experiment import Data, Setting
 from quorate.schemas.splits import EarlierRun
 from quorate.workers.execution.run_data import RunData
 from quorate.workers.execution.site import Site
+from tests.support.policies import site_data
 from tests.support.toys import experiment
 
 DOMAINS, CLASSES = ("east", "north", "west"), ("cat", "dog")
@@ -67,7 +68,7 @@ class Lineage:
     def begin(self, seed: int = 0, folder: str = "images", **data: Any) -> None:
         self.runs += 1
         self.data = Data(params={"root": str(self.root / folder)}, **data)
-        self.site = Site("clinic", SiteData(data=self.data, private=self.root / "private")) if self.is_site else None
+        self.site = Site("clinic", site_data(data=self.data, private=self.root / "private")) if self.is_site else None
         asked = experiment(self.root, seed=seed, data=self.data.model_dump())
         self.setting = Setting(experiment=asked, earlier=self.earlier)
         record, self.changes = self._worker().begin()
@@ -225,7 +226,7 @@ def test_a_site_that_has_moved_keeps_its_split_and_refuses_other_images_of_the_s
     for place in ("same", "other"):
         lineage.root = shutil.copytree(tmp_path / "old", tmp_path / place)
         data = Data(params={"root": str(lineage.root / "images")})
-        lineage.site = Site("clinic", SiteData(data=data, private=lineage.root / "private"))
+        lineage.site = Site("clinic", site_data(data=data, private=lineage.root / "private"))
         if place == "same":
             assert lineage.parts() == before
     for path in lineage.root.glob("images/*/*/*.png"):

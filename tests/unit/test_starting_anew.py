@@ -6,9 +6,10 @@ import pytest
 import torch
 
 from quorate.schemas.base import canonical, digest
-from quorate.schemas.experiment import Data, Setting, SiteData
+from quorate.schemas.experiment import Data, Setting
 from quorate.schemas.messages import Description
 from quorate.workers.execution.site import Site
+from tests.support.policies import site_data
 from tests.support.toys import TOY, paint
 from tests.support.worker_bench import CLASSES, Bench
 
@@ -21,9 +22,7 @@ def at_site(tmp: Path, name: str = "w1", *, per_class: int = 10, policy: object 
     if not (images := tmp / "own").exists():
         paint(images, domains=("flat",), per_class=per_class)
     data = Data(params={"root": str(images / "flat")})
-    own = SiteData.model_validate(
-        {"data": data, "private": tmp / "private", "plugins": PLUGINS, "policy": policy or {}}
-    )
+    own = site_data(data=data, private=tmp / "private", plugins=PLUGINS, policy=policy)
     return Bench(tmp, name, Site("north", own), **changes)
 
 

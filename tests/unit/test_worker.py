@@ -17,12 +17,13 @@ from quorate.learning.codecs.raw import Raw
 from quorate.learning.pipeline import RESIDUAL, open_update
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import BlobError, BlobMissing, ConfigError, DataError, GrantRefused, StoreError
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.experiment import Data
 from quorate.schemas.messages import BlobRef, Description
 from quorate.workers.execution.failures import failure_code, task_failure
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
+from tests.support.policies import site_data
 from tests.support.toys import Office, ToyBackbone, experiment, paint
 from tests.support.worker_bench import CLASSES, Bench
 
@@ -60,7 +61,9 @@ def test_a_site_counts_what_it_left_out_and_keeps_the_names(tmp_path: Path) -> N
     root = paint(tmp_path / "images")
     (root / "flat" / "blue" / "Anna Meyer.png").write_bytes(b"")
     data = Data(params={"root": str(root), "on_unreadable": "skip"})
-    site = Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",)))
+    site = Site(
+        "north", site_data(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",))
+    )
     bench = Bench(tmp_path, site=site)
     with structlog.testing.capture_logs() as said:
         done = bench.do(bench.office.task("describe", "t"))
@@ -85,7 +88,9 @@ def test_train_uploads_a_labelled_update(bench: Bench) -> None:
 
 def test_a_site_never_trains_on_everybodys_images_at_once(tmp_path: Path) -> None:
     data = Data(params={"root": str(paint(tmp_path / "images"))}, partition=Choice(name="by_domain"))
-    site = Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",)))
+    site = Site(
+        "north", site_data(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",))
+    )
     bench = Bench(tmp_path, site=site, method={"name": "centralised"})
     failed = bench.fail(bench.office.task("train", "t", ["north.flat-0"], model=bench.model()))
     assert failed.code == "client" and "the images of all owners at once" in failed.message
@@ -272,7 +277,9 @@ def test_a_client_that_fails_in_company_says_why_and_a_site_names_no_path(tmp_pa
 
 def _divided(tmp_path: Path) -> Site:
     data = Data(params={"root": str(tmp_path / "images")}, partition=Choice(name="by_domain"))
-    return Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",)))
+    return Site(
+        "north", site_data(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",))
+    )
 
 
 def _labels(data: bytes) -> dict[str, str]:
@@ -348,7 +355,7 @@ def test_what_is_no_task_is_dropped_without_an_answer(bench: Bench, text: str) -
 def _site(tmp_path: Path, *plugins: str) -> Site:
     root = paint(tmp_path / "secret-ward", domains=("clinic",))
     data = Data(params={"root": str(root)})
-    return Site("north", SiteData(data=data, private=tmp_path / "north-private", plugins=plugins))
+    return Site("north", site_data(data=data, private=tmp_path / "north-private", plugins=plugins))
 
 
 def test_a_site_answers_for_its_own_data_under_its_own_name(tmp_path: Path) -> None:
@@ -456,13 +463,13 @@ def test_zero_shot_runs_through_an_empty_model(tmp_path: Path) -> None:
     ],
 )
 def test_a_failure_tells_no_url_and_of_a_site_no_path(bench: Bench, error: Exception, site: str, pool: str) -> None:
-    task, data = bench.office.task("train", "t"), SiteData(data=Data(params={}))
+    task, data = bench.office.task("train", "t"), site_data(data=Data(params={}))
     assert task_failure(task, error).message == pool
     assert task_failure(task, error, Site("north", data)).message == site.replace("...", "see the worker's log there")
 
 
 def test_a_site_does_not_name_the_file_behind_an_error_either(bench: Bench, tmp_path: Path) -> None:
-    task, site = bench.office.task("train", "t"), Site("north", SiteData(data=Data(params={})))
+    task, site = bench.office.task("train", "t"), Site("north", site_data(data=Data(params={})))
     told = []
     for words in ("weights St. Mary.pt: {e.strerror}", "cannot read private state: {e.strerror}"):
         try:
@@ -495,7 +502,9 @@ def _trained_on(bench: Bench, task: str, model: BlobRef, client: str = "flat-0")
 def test_a_new_run_sees_the_images_that_are_there_now(tmp_path: Path, at_a_site: bool) -> None:
     root = paint(tmp_path / "images")
     data = Data(params={"root": str(root)}, partition=Choice(name="by_domain"), hold_out=("striped",))
-    site = Site("north", SiteData(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",)))
+    site = Site(
+        "north", site_data(data=data, private=tmp_path / "private", plugins=("tests.support.toys:ToyBackbone",))
+    )
     bench = Bench(tmp_path, site=site if at_a_site else None)
     name = "north.flat-0" if at_a_site else "flat-0"
     assert _described(bench, "t1").clients[name].train == 18  # 3 classes of 10 images, 6 of each to train on

@@ -17,7 +17,6 @@ from structlog.testing import capture_logs
 from quorate.compute import device
 from quorate.models import _reproducible
 from quorate.schemas.errors import ConfigError, ConnectionTooSlow, DataError
-from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import TaskFailure
 from quorate.workers import celery_worker
 from quorate.workers.celery_worker import Process
@@ -27,6 +26,7 @@ from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import failure_code, public_message, task_failure
 from quorate.workers.execution.site import Site
 from quorate.workers.scoring.evaluator import Evaluator
+from tests.support.policies import site_data
 from tests.support.toys import Office, experiment, paint
 from tests.support.worker_bench import Bench
 
@@ -58,7 +58,7 @@ def raised(error: Exception, cause: Exception) -> Exception:
 )
 def test_what_a_machine_does_is_no_fault_of_the_client(error: Exception) -> None:
     assert failure_code(error) == "infra"
-    site = Site("clinic", SiteData.model_validate({"data": {"name": "folder", "params": {"root": "/data"}}}))
+    site = Site("clinic", site_data(data={"name": "folder", "params": {"root": "/data"}}))
     said = public_message(error, site)  # of which a site tells too, and of no file
     assert said.startswith("a machine of site clinic failed: ") and "\n" not in said
     assert "secret" not in said
@@ -289,7 +289,7 @@ def test_a_task_that_a_slow_line_cannot_carry_is_left_to_others_of_the_pool(
     assert bench.fail(task.model_copy(update={"deadline_s": 60.0})).code == "infra"
     assert rests == [pytest.approx(54, abs=5)]  # and then there is a whole deadline for the next task
     assert bench.worker.fault is None
-    site = Site("clinic", SiteData.model_validate({"data": {"name": "folder", "params": {"root": "/data"}}}))
+    site = Site("clinic", site_data(data={"name": "folder", "params": {"root": "/data"}}))
     assert failure_code(ConnectionTooSlow("351 MB"), site) == "client"  # a site has no other worker
 
 

@@ -10,10 +10,11 @@ import torch
 
 from quorate.compute.tensors import fingerprint, pack, unpack
 from quorate.schemas.base import Choice, digest
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.experiment import Data
 from quorate.schemas.messages import BlobRef, ClientResult, Task
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
+from tests.support.policies import site_data
 from tests.support.toys import paint, written
 from tests.support.worker_bench import Bench
 
@@ -32,7 +33,7 @@ def spy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def _site(tmp_path: Path) -> Site:
     data = Data(params={"root": str(paint(tmp_path / "ward", domains=("clinic",), per_class=5))})
-    return Site("north", SiteData(data=data, private=tmp_path / "kept", plugins=("tests.support.toys:ToyBackbone",)))
+    return Site("north", site_data(data=data, private=tmp_path / "kept", plugins=("tests.support.toys:ToyBackbone",)))
 
 
 # --- code

@@ -190,7 +190,7 @@ def _of_members(notice: Notice, experiment: Experiment) -> Iterator[Refused]:
 def _of_privacy(site: SiteData, experiment: Experiment) -> Iterator[Refused]:
     """A site can only vouch for noise that it adds and accounts for itself, which rules out the unit `client`."""
     policy, privacy = site.policy, experiment.privacy
-    if privacy is None or privacy.unit not in ("group", policy.unit):
+    if privacy is None or not privacy.is_per_unit or (policy.unit == "group" != privacy.unit):
         hint = f"set privacy: {{epsilon: ..., unit: {policy.unit}}} in the experiment"
         if experiment.evaluate.all_images:  # `evaluate --at`, for which the user has written no experiment
             hint = "send its owner an export, to run `quorate evaluate` there"
