@@ -8,6 +8,8 @@ from quorate.data.splitting.owners import Owners
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.policy import RUN_EPSILON
+from quorate.schemas.privacy import Privacy
 
 PRICES = ((400, "up to 4"), (150, "up to 7"), (50, "1 to 15"), (15, "5 to 30"), (0, "15 or more"))
 """Points of accuracy, by the least training units per class and per standard deviation of the whole run's noise.
@@ -18,6 +20,15 @@ RARE = 0.2
 
 TRAINED = 0.8
 """The share of the units that a private run trains on."""
+
+
+def rough_cost(units: int, classes: int, epsilon: float = RUN_EPSILON, sites: int = 3) -> str:
+    """Return the points that the joint model loses, such as "1 to 15", if so many sites each add all the noise.
+
+    units: the patients or images of each site.
+    """
+    noise = Budget.of(Privacy(epsilon=epsilon, participations=1)).noise_multiplier * sqrt(sites)
+    return _points(TRAINED * sites * units / max(1, classes) / noise)
 
 
 def expected_price(experiment: Experiment, owners: Owners | None = None) -> str:
