@@ -350,6 +350,18 @@ class Experiment(Frozen):  # noqa: PLW1641  its parameters are dicts, so it has 
         return self.privacy if self.privacy and self.privacy.is_per_unit else None
 
     @property
+    def has_only_noise(self) -> bool:
+        """Whether each owner adds all the noise for its patients or images, so that no update needs another one."""
+        return bool(self.unit_privacy and not self.secure_aggregation)
+
+    @property
+    def fewest_at_start(self) -> int:
+        """How many owners a run needs to begin. With only noise, it may go on with fewer than are worth a budget."""
+        rounds = self.rounds
+        half = max(2, (rounds.in_flight + 1) // 2)
+        return max(rounds.floor, min(rounds.quorum, half)) if self.has_only_noise else rounds.floor
+
+    @property
     def may_restart(self) -> bool:
         """Whether `rounds.restart` takes effect. A second masked sum of constants would expose the late sites."""
         return self.rounds.restart and not self.secure_aggregation
@@ -519,7 +531,7 @@ class SiteData(Frozen):
     keep_days: when a run begins, the private state of runs unused for this many days is deleted; null keeps all.
     plugins: the `package.module:Class` names that tasks may load here besides the built-in plugins.
     key_holder: the lines that `quorate key-holder enrol` prints; the site then sends updates only by secure
-    aggregation with this key holder.
+    aggregation with this key holder. With `protection: noise`, it also sends unmasked ones that have all the noise.
     endpoints: the URLs of black-box models to which an experiment may send the images of this site.
     share_domains: tell runs the names of the domains, which may be those of folders.
     classes: the classes whose names the owner has confirmed. A site at the level `noise` names no others.
@@ -535,3 +547,14 @@ class SiteData(Frozen):
     share_domains: bool = Field(default=False, exclude_if=operator.not_)
     classes: tuple[Label, ...] | None = Field(default=None, exclude_if=lambda classes: classes is None)
     policy: Policy = Field(default=Policy(), exclude_if=lambda policy: policy == Policy())
+
+    @model_validator(mode="before")
+    @classmethod
+    def _keep_masks(cls, values: object) -> object:
+        """An owner who has written an enrolment and an epsilon, but no level, has chosen both noise and masks."""
+        if not (isinstance(values, dict) and values.get("key_holder")):
+            return values
+        policy = values.get("policy")
+        if isinstance(policy, dict) and policy.get("epsilon") and not policy.get("protection"):
+            return values | {"policy": policy | {"masks": True}}
+        return values

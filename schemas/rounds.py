@@ -52,8 +52,9 @@ class Rounds(Frozen):
     The method replaces some of the defaults below; `quorate check FILE --verbose` shows yours.
     Unset `in_flight`, `quorum` and `floor` then follow the number of owners. A round asks all of
     them. Its quorum is three quarters of them, and its floor is half, both rounded up. With `min_updates` and no
-    `privacy`, the quorum spares at least one owner if the floor allows it. A site counts as one owner, so several
-    owners at one site take turns unless you set `in_flight`.
+    `privacy`, the quorum spares at least one owner if the floor allows it. If each owner adds all the noise, the quorum
+    spares one of three or more, and the floor is two, or one of a pair. Such a run begins only with half of its owners,
+    and two at least. A site counts as one owner, so several owners at one site take turns unless you set `in_flight`.
 
     versions: the number of versions to commit. in_flight: the most owners that are asked at the same time.
     quorum: the number of updates that closes a round. floor: the fewest updates with which it may close at its
@@ -63,8 +64,9 @@ class Rounds(Frozen):
     task_s: how long a task may take while its worker keeps computing, at a site or in the pool. `deadline_s` then only
     limits how long a worker may hang or be silent. It needs `min_updates`.
     refill: whether owners are asked when a round closes or when an update arrives.
-    max_staleness: by how many versions an update may be late and still be aggregated. Unset, it is 20 for `logistic`, 3
-    with `keep_latest`, 0 for other runs with `min_updates` and `at_close`, and otherwise 2.
+    max_staleness: by how many versions an update may be late and still be aggregated. Unset, it is 1 if each owner
+    adds all the noise, 20 for `logistic`, 3 with `keep_latest`, 0 for other runs with `min_updates` and `at_close`, and
+    otherwise 2.
     staleness: the discount of an update that is l versions late. `sqrt` is 1 / sqrt(1 + l), `polynomial` is
     (1 + l)^-a, and `hinge` is 1 up to b and then 1 / (a (l - b) + 1), as in `{name: hinge, params: {a: 10, b: 4}}`.
     Unset, it is `constant` for a method or aggregator that allows no discount.

@@ -91,8 +91,8 @@ def best_counts(
 ) -> dict[str, int]:
     """Return `in_flight`, `quorum` and `floor` for rounds that ask so many owners.
 
-    Privacy divides each sum by the quorum, so a lower one would enlarge the steps and the noise. With masks the floor
-    cannot change later, so it must also suit a run that gets more sites.
+    Privacy per owner divides each sum by the quorum, so a lower one would enlarge the steps and the noise. With masks
+    the floor cannot change later, so it must also suit a run that gets more sites.
     """
     spares_one = "rounds.min_updates" in best_settings(setup) and not has_privacy
     counts = counts_for(asked, MASKS_FROM if has_masks else 1, spares_one=spares_one)
@@ -104,8 +104,22 @@ def best_counts(
     return counts
 
 
+def counts_with_only_noise(asked: int) -> dict[str, int]:
+    """Return the counts for owners who each add all the noise.
+
+    A round spares a slow owner if two others are left. The run outlives all but two, or one of a pair.
+    """
+    quorum = max(counts_for(asked)["quorum"], min(asked, 2))
+    return {"in_flight": asked, "quorum": quorum, "floor": max(1, min(asked - 1, 2))}
+
+
+def rounds_with_only_noise(versions: int, *, has_sites: bool) -> dict[str, Any]:
+    """Return the other settings for them. Versions cost budget, so half of them are kept for a slow or late owner."""
+    return {"rounds.min_updates": max(1, versions // 2)} | (PROPORTIONAL_GRACE if has_sites else {})
+
+
 def private_counts(counts: dict[str, int], *, shares_noise: bool) -> dict[str, int]:
-    """Return the counts for a private run. No site then spends its budget alone.
+    """Return the counts for any other private run. No site then spends its budget alone.
 
     Shares of the noise must suffice in a sum of `floor`. Sparing a fifth of the owners adds at most 12 % of noise.
     """

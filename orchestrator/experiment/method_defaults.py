@@ -27,7 +27,9 @@ from quorate.orchestrator.experiment.best_settings import (
     Size,
     best_counts,
     best_settings,
+    counts_with_only_noise,
     private_counts,
+    rounds_with_only_noise,
 )
 from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note
 from quorate.orchestrator.experiment.presets import is_narrow
@@ -118,6 +120,9 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
     if best.get("use_all_labels") is False and (experiment.start_from or experiment.privacy):
         best["use_all_labels"] = "auto"  # the size may not matter then, see `fold_rules.against_auto`
     best |= _of_run(draft, setup)
+    if experiment.has_only_noise:
+        versions = experiment.rounds.versions if draft.is_written("rounds.versions") else best["rounds.versions"]
+        best |= rounds_with_only_noise(versions, has_sites=setup.has_sites)
     if draft.is_written("rounds.grace_s"):  # then it is the whole grace period
         best.pop("rounds.grace_factor", None)
     if experiment.start_from:
@@ -179,7 +184,9 @@ def _counts(draft: Draft, setup: Setup) -> dict[str, int]:
         asked = min(asked, MAX_IN_FLIGHT)
     has_masks, has_privacy = bool(e.secure_aggregation), bool(e.privacy)
     best = best_counts(setup, asked, has_masks=has_masks, has_privacy=has_privacy, has_running_sum=e.has_running_sum)
-    if e.privacy:
+    if e.has_only_noise:
+        best = counts_with_only_noise(asked)
+    elif e.privacy:
         best = private_counts(best, shares_noise=has_masks and e.privacy.is_per_unit)
     highest_floor = written.get("quorum", asked)
     floor = written.get("floor", max(min(best["floor"], highest_floor), draft.aggregator.least))

@@ -31,6 +31,7 @@ class Reason(Enum):
     JOINT_START = "every masked sum of this run needs the same owners"
     EXPOSED = "masks would hardly hide the first update of a late owner"
     MOMENTS = "only round 1 takes the moments of the features"
+    BUDGET = "the others would spend their privacy budget before it has had a say"
     NEW_SUM = "the running sum starts with a share of every owner"
     TURNS = "owners take turns"
     NO_REUSE = "{against_reuse}"
@@ -140,6 +141,8 @@ def _why_start_waits(experiment: Experiment, method: Method) -> Reason | None:
         return None
     if opening := _opening(experiment, method):
         return opening
+    if experiment.has_only_noise:
+        return Reason.BUDGET
     if not _goes_on_at_once(experiment, method):
         return Reason.NEW_SITE
     return Reason.EXPOSED if experiment.secure_aggregation else None
@@ -185,10 +188,10 @@ def _about_the_start(experiment: Experiment, policy: StragglerPolicy) -> str:
     if experiment.may_restart:
         return "If a site is late, the others get an early model. The training starts anew when it is ready."
     rounds, reason = experiment.rounds, policy.why_start_waits
-    rounds_wait = experiment.privacy or policy.why_rounds_wait(rounds.in_flight) or rounds.quorum >= rounds.in_flight
+    rounds_wait = policy.why_rounds_wait(rounds.in_flight) or rounds.quorum >= rounds.in_flight
     if reason in (None, Reason.NEW_SITE) or rounds_wait or not experiment.sites:
         return ""
-    cure = "" if experiment.secure_aggregation else "; with rounds.restart: true, it does not"
+    cure = "" if experiment.is_protected else "; with rounds.restart: true, it does not"
     return f"The start waits for every site to encode, because {policy.explain(reason)}{cure}."
 
 
@@ -202,9 +205,11 @@ def _about_rounds(experiment: Experiment, method: Method, policy: StragglerPolic
         return f"{why.capitalize()}{cure}."
     if reason is Reason.JOINT_START or (reason and policy.replacement != "drop"):
         return f"Each round waits for the slowest site, because {policy.explain(reason)}{cure}."
+    how_often = f"at least once in {rounds.max_staleness + 1} versions"
+    if experiment.has_only_noise and rounds.waits_for_slow_sites and rounds.quorum < rounds.in_flight:
+        return f"After round 1, the others go on beside a slow site, which counts {how_often}."
     if not (policy.replacement == "reuse" and rounds.max_staleness):
         return ""
-    how_often = f"at least once in {rounds.max_staleness + 1} versions"
     cost = " If a site misses a masked sum, its updates can be estimated." if experiment.secure_aggregation else ""
     return f"The others go on beside a slow site: it answers {how_often}, and its model stays in the mean.{cost}"
 

@@ -82,6 +82,8 @@ def _why_all_are_needed(state: RunState) -> Reason | None:
         return Reason.NEW_SUM
     if state.rules.begins_with_moments and state.is_first_round:
         return Reason.MOMENTS
+    if state.rules.experiment.has_only_noise and state.is_first_round:
+        return Reason.BUDGET
     if _would_expose_first_share(state):
         return Reason.FIRST_SHARE
     return Reason.HOLD if _is_down_to_reserve(state) else None

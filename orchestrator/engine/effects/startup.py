@@ -124,7 +124,7 @@ class Startup(Effects):
         yield facts.Described(tuple(checked.fitting), checked.refused)
         self.missing = tuple(map(self._as_invitation, [*self.state.open.values(), *self.state.expired.values()]))
         clients = start.active_clients(self.state, checked.fitting)
-        if clients < max(1, self.state.spec.floor):
+        if clients < self.state.rules.experiment.fewest_at_start:
             self._require_fewer_owners(checked, clients)
         for site, reason in checked.refused.items():
             yield facts.Refused(site, reason, self.clock.now())
