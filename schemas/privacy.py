@@ -135,6 +135,7 @@ class Protection(Frozen):
 
     clip: the current clipping norm. noise_multiplier: of the whole sum. public_key: of the key holder.
     With a running sum, weight_unit: by what owners divide their weights; in_sum: those who have a share in it.
+    members: the owners of every sum, sorted, if a site demands that they stay the same.
     """
 
     clip: float = Field(default=1.0, gt=0)
@@ -142,6 +143,7 @@ class Protection(Frozen):
     public_key: str = Field(default="", max_length=64)
     weight_unit: float | None = Field(default=None, ge=1, exclude_if=operator.not_)
     in_sum: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
+    members: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
 
 
 class Terms(Frozen):
@@ -149,6 +151,7 @@ class Terms(Frozen):
 
     noised: each mask hides a share of the noise for privacy per image or group, so other updates cannot fill the sum.
     bits: of each of the `length` integers. scale: with 64 bits, a hash of what these stand for.
+    members: if there are any, the sum must be of exactly these owners.
     """
 
     run: Name
@@ -157,6 +160,7 @@ class Terms(Frozen):
     noised: bool = Field(default=False, exclude_if=operator.not_)
     bits: Bits = 32
     scale: Hex32 | None = Field(default=None, exclude_if=operator.not_)
+    members: tuple[Name, ...] = Field(default=(), max_length=MAX_SUMMANDS, exclude_if=operator.not_)
 
     @property
     def dtype(self) -> str:

@@ -67,6 +67,8 @@ class KeyHolder:
             raise MaskRefused(f"a sum needs {terms.threshold} to {MAX_SUMMANDS} updates, but this one has {count}")
         if len({sealed.client for sealed in request.seeds}) < count:
             raise MaskRefused("an owner is in the sum twice")
+        if terms.members and {sealed.client for sealed in request.seeds} != set(terms.members):
+            raise MaskRefused("the sum has other owners than those for which its masks were made")
         seeds = self._open(request)
         if len(set(seeds)) < count:
             raise MaskRefused("a seed is in the sum twice")

@@ -10,7 +10,7 @@ import urllib3
 from quorate.infra.network import tls
 from quorate.infra.settings import folder, read
 from quorate.orchestrator.privacy.key_holder import KeyHolder
-from quorate.schemas.advice import Command, advise
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import canonical, set_to
 from quorate.schemas.errors import (
     ConfigError,
@@ -25,6 +25,7 @@ from quorate.schemas.protocol import UNNAMED, mismatch
 
 TIMEOUT = urllib3.Timeout(connect=3, read=120)
 HINT = advise("set QUORATE_KEY_HOLDER to the address that `{}` prints", Command("key-holder serve"))
+NAME_ONE = advise("invite one with `{}`, or ", Command("up", Flag("key-holder", "NAME"))) + HINT
 
 GREETING = canonical(MaskRequest(terms=Terms(run="any", length=0, threshold=2), seeds=()))
 """A check of no seeds, which a key holder refuses only if it speaks another protocol."""
@@ -137,7 +138,7 @@ def invited_limit(bits: int) -> int:
 def connect(url: str) -> KeyHolder | RemoteKeyHolder:
     """The key holder at a URL. A `file:` URL plays it in this process, for simulations. Raises SettingsError."""
     if not url:
-        raise SettingsError("secure_aggregation needs a key holder", hint=HINT)
+        raise SettingsError("secure_aggregation needs a key holder", hint=NAME_ONE)
     if url.startswith("site:"):
         return InvitedKeyHolder(url)
     return KeyHolder(folder(url)) if url.startswith("file:") else RemoteKeyHolder(url)

@@ -131,7 +131,8 @@ def up(
     """Start Valkey, S3, a key holder, workers, Celery Flower and the service for `quorate submit`, until Ctrl-C.
 
     With --public, sites join by invitation through one TLS port. The folder keeps that address, the options after it,
-    and all secrets. The exit code is 1 if a server or the last worker ends by itself. On Linux it first stops what a
+    and all secrets. It then starts no key holder, because masks hide nothing from whoever has their key: name one with
+    --key-holder. The exit code is 1 if a server or the last worker ends by itself. On Linux it first stops what a
     killed `quorate up` has left running in this folder.
     """
     refuse_windows("the stack")
@@ -204,7 +205,7 @@ def _start_all(
     """Start all parts, and wait until they are ready. Returns Flower, the store and the settings of the loop."""
     access = federation.access if federation else SiteAccess(redis_port=0, s3_port=0, password="")
     env = _worker_settings(_start_redis(stack, access, federation), access, federation)
-    key_holder = None if access.key_holder else _start_key_holder(stack, access, env)
+    key_holder = None if access.key_holder or access.public else _start_key_holder(stack, access, env)
     s3 = _start_s3_and_load(stack, access, loads=workers > 0)
     loop_env = env | _loop_settings(s3, _url_of(key_holder) if key_holder else access.key_holder, federation)
     write_environment(FOLDER / "env", loop_env)

@@ -66,4 +66,5 @@ def unseal(sealed: SealedSeed, terms: Terms, key: X25519PrivateKey) -> tuple[byt
 def _context(terms: Terms, client: str, task_id: str) -> bytes:
     kind = "quorate noised mask 1" if terms.noised else "quorate mask 1"
     width = [] if terms.bits == 32 else [terms.bits, terms.scale]
-    return canonical([kind, terms.run, terms.length, terms.threshold, client, task_id, *width])
+    members = [terms.members] if terms.members else []
+    return canonical([kind, terms.run, terms.length, terms.threshold, client, task_id, *width, *members])
