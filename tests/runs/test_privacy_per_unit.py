@@ -106,13 +106,9 @@ def test_a_patient_counts_once_however_many_images_there_are(tmp_path: Path) -> 
     assert 0 < 9 * units("group") == units("image") < 90
 
 
-@pytest.mark.parametrize(
-    ("unit", "data", "said"),
-    [("group", {}, "needs a group"), ("image", {"partition": {"name": "by_domain"}}, "a site that is one owner")],
-)
-def test_data_that_do_not_allow_the_unit_are_refused_at_once(tmp_path: Path, images: Path, unit, data, said) -> None:
-    site = Hospital(tmp_path, folder(images, **data), privacy=PRIVACY | {"unit": unit})
-    assert said in site.bench.fail(site.office.task("describe", "d")).message
+def test_a_site_without_groups_refuses_that_unit_at_once(tmp_path: Path, images: Path) -> None:
+    site = Hospital(tmp_path, folder(images), privacy=PRIVACY | {"unit": "group"})
+    assert "needs a group" in site.bench.fail(site.office.task("describe", "d")).message
 
 
 def test_the_secret_of_a_site_splits_its_images_and_not_the_seed(tmp_path: Path, images: Path) -> None:

@@ -72,10 +72,11 @@ def refusal(*words):
 
 
 def with_copies(root, owner="north"):
-    """One picture in ten files."""
+    """One picture in ten files, no two of which are identical."""
     paint(root, domains=SITES, per_class=8)
-    for number in range(9):
-        shutil.copy(root / owner / "green/000.png", root / owner / f"green/copy{'abcdefghi'[number]}.png")
+    for number in range(1, 10):
+        picture = (root / owner / "green/000.png").read_bytes()
+        (root / owner / f"green/copy{'-abcdefghi'[number]}.png").write_bytes(picture + bytes(number))
     return root
 
 
@@ -101,7 +102,7 @@ def test_every_kind_of_copy_counts_and_removing_them_is_the_cure(tmp_path):
     picture.save(own / "a/blue/other-class.png", "JPEG", quality=95)
     (own / "a/green/link.png").symlink_to(original)
     shutil.copy(original, own / "b/green/other-owner.png")
-    for has_masks, norms in ((True, (3, 5)), (False, (hypot(2, 1), hypot(4, 1)))):
+    for has_masks, norms in ((True, (2, 4)), (False, (hypot(1, 1), hypot(3, 1)))):
         for said, bound in zip(weak_units(own, has_masks=has_masks).warnings(), norms, strict=True):
             assert_bound(said, bound)
     _, line = weak_units(own).listing()
@@ -110,7 +111,7 @@ def test_every_kind_of_copy_counts_and_removing_them_is_the_cure(tmp_path):
     assert weak_units(own).warnings() == []
 
 
-def test_pictures_that_look_alike_are_not_called_copies_and_leave_the_figure_of_true_copies_alone(tmp_path):
+def test_pictures_that_look_alike_are_not_called_copies_and_an_identical_file_adds_no_unit(tmp_path):
     own, rng = paint(tmp_path, domains=("a", "b"), per_class=3), np.random.default_rng(0)
     scene = np.array(Image.fromarray(rng.integers(0, 256, (4, 4, 3), dtype=np.uint8)).resize((128, 128)))
     for number in range(6):
@@ -119,26 +120,24 @@ def test_pictures_that_look_alike_are_not_called_copies_and_leave_the_figure_of_
     (alike,) = weak_units(own).warnings()
     assert "look alike" in alike and "If they are copies" in alike and "does not hold" not in alike
     shutil.copy(own / "a/green/shot0.png", own / "a/green/again.png")
-    copies, alike = weak_units(own).warnings()
-    assert_bound(copies, 2)
-    assert_bound(alike, 7)
-    assert [line.count(".png") for line in weak_units(own).listing()] == [2, 7]
+    assert_bound(*weak_units(own).warnings(), 6)
+    assert [line.count(".png") for line in weak_units(own).listing()] == [7]
 
 
-def test_protected_groups_cover_their_images_and_copies_but_not_those_in_other_groups(tmp_path):
+def test_patients_are_warned_of_if_only_images_are_hidden_or_a_file_joins_them(tmp_path):
     own = paint(tmp_path, domains=("a", "b"), per_class=4)
     shutil.copy(own / "a/blue/000.png", own / "a/blue/001.png")
     by_patient = partial(weak_units, own, patient=lambda i: f"p{i // 4}")
-    copies, patients = by_patient().warnings()
-    assert_bound(copies, 2)
+    (patients,) = by_patient().warnings()
     assert_bound(patients, 4)
-    assert "unit: group" in patients and by_patient("group").warnings() == []
+    assert "unit: auto" in patients and by_patient("auto").warnings() == []
     shutil.copy(own / "a/blue/000.png", own / "a/green/001.png")
-    assert_bound(*by_patient("group").warnings(), 2)
+    (joined,) = by_patient("auto").warnings()
+    assert "2 patients" in joined and "epsilon" not in joined
     assert_bound(*weak_units(own, "group", patient=lambda i: f"p{i % 12}").of_shared_groups(), 2)
 
 
-def test_a_file_in_several_rows_is_one_image_but_a_copy_among_given_test_images_is_another(tmp_path, capsys):
+def test_a_file_in_several_rows_is_one_image_and_a_copy_among_given_test_images_costs_nothing(tmp_path, capsys):
     file = table(own := paint(tmp_path / "own", per_class=4), split=lambda i: "train" if i % 4 else "test")
     rows = file.read_text().splitlines()
     file.write_text("\n".join([*rows, *rows[1:3] * 5]))
@@ -146,13 +145,16 @@ def test_a_file_in_several_rows_is_one_image_but_a_copy_among_given_test_images_
     assert "does not hold" not in (said := capsys.readouterr().err) and f"{len(rows) - 1} images" in said
     shutil.copy(own / "flat/amber/000.png", own / "flat/amber/001.png")
     quorate.init(file, backbone="tiny", epsilon=3)
-    assert_bound(capsys.readouterr().err, 2)
+    assert "up to" not in capsys.readouterr().err
 
 
 def test_init_says_when_it_compares_only_identical_files(tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(private_run, "MOST_DECODED", 10)
-    quorate.init(with_copies(tmp_path / "own"), backbone="tiny", epsilon=3)
-    assert_bound(said := capsys.readouterr().err, 10)
+    own = paint(tmp_path / "own", domains=SITES, per_class=8)
+    for owner in SITES[1:]:
+        shutil.copy(own / SITES[0] / "green/000.png", own / owner / "green/copy.png")
+    quorate.init(own, backbone="tiny", epsilon=3)
+    assert_bound(said := capsys.readouterr().err, 3)
     assert "only identical files" in said
 
 
@@ -224,7 +226,7 @@ def at_sites(tmp_path_factory):
 def test_only_the_site_learns_of_its_copies(at_sites):
     root, outcome, logs = at_sites
     (warning,) = (line["reason"] for line in logs if "copies" in line.get("reason", ""))
-    assert "north/green" in warning and "10 files" in warning
+    assert "north/green" in warning and "look alike in 1 set" in warning
     stored = (file.read_bytes() for file in (root / "blobs").rglob("*") if file.is_file())
     assert not any(b"copies" in content for content in stored) and "copies" not in str(outcome.events)
 

@@ -1,11 +1,11 @@
 """Before anything leaves, a site's owner learns what the sums of `logistic` show, with the site's own count."""
 
 import re
-import shutil
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from PIL import Image
 
 from quorate.cli import join
 from quorate.schemas.disclosure import MATRICES, TRAINING, Kind
@@ -82,10 +82,10 @@ def test_join_says_it_before_the_invitation_is_used(monkeypatch, capsys):
 def test_a_full_screen_keeps_each_warning_about_the_budget(capsys, monkeypatch):
     monkeypatch.setenv("COLUMNS", "50")
     first, *_, last = sorted(Path("images").rglob("*.png"))
-    shutil.copy(first, last)
+    Image.open(first).save(last, compress_level=0)
     write_table("{epsilon: 3, min_count: 50}", label=lambda n: str(n % 2), group=lambda n: f"p{n // 3}")
     told = first_screen(capsys)
-    assert "epsilon 3 does not hold for 1 picture" in told and "epsilon 3 holds for single images" in told
+    assert "look alike in 1 set" in told and "epsilon 3 holds for single images" in told
     assert re.search(r"and \d+ more", told)
 
 

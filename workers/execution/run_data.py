@@ -26,8 +26,10 @@ from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.experiment import Setting
 from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
 from quorate.workers.execution.site import Site, site_secret
+from quorate.workers.governance import refusals
 from quorate.workers.governance.approvals import as_agreed
 from quorate.workers.governance.kept_results import KeptResults
+from quorate.workers.privacy.usable_images import Usable, images_of_one_owner, require_same_choice
 from quorate.workers.privacy.weak_units import Promise, WeakUnits
 
 log = structlog.get_logger()
@@ -51,6 +53,10 @@ class RunData:
         splitter = ScoringSplitter if setting.experiment.evaluate.all_images else Splitter
         agreed = as_agreed(setting.experiment, site.data) if site else setting.experiment
         self._splitter = replace(splitter.of(agreed, data, site.name if site else None), secret=secret)
+        self._usable = Usable.of(site.data, setting) if site and privacy else None
+        if self._usable:
+            as_one = data.model_copy(update={"partition": None})
+            self._splitter = replace(self._splitter, data=as_one, usable=self._usable)
         self._records = SiteRecords(site.data.private) if site else None
         self._lists = ImageListCache(cache / "listings")
         self.key = self._key(f"{run} per {privacy.unit}" if privacy else run, setting.experiment.seed)
@@ -59,7 +65,7 @@ class RunData:
     def owners_key(self) -> str:
         """The same for all tasks that have the same owners. Until a run has agreed, its folds are only a draft."""
         is_draft = self._splitter.cross_validates and not self._setting.fingerprint
-        return f"{self.key} {self._splitter.uses_all_labels} {is_draft}"
+        return f"{self.key} {self._splitter.uses_all_labels} {is_draft} {self._usable}"
 
     def list_id(self) -> FileId:
         """Changes when a run of this name begins anew."""
@@ -116,8 +122,18 @@ class RunData:
             require_known(images, record, self._splitter.data)
         owners = replace(self._splitter.owners(images, record), warnings=images.warnings)
         owners.check_objective(self._setting.experiment.objective)
-        check_units(self._setting.experiment, owners, self._site)
+        self._check_privacy(owners, images)
         return owners, ImageTracker(images, self._read)
+
+    def _check_privacy(self, owners: Owners, images: Images) -> None:
+        site, privacy = self._site, self._setting.experiment.unit_privacy
+        if not (site and privacy and self._usable):
+            check_units(self._setting.experiment, owners)
+            return
+        refusals.raise_first(refusals.of_unit(site.policy, privacy, has_patients=any(images.groups)))
+        if self._setting.fingerprint:
+            require_same_choice(site.private, self._run, self._setting)
+        self._usable.note(images)
 
     def list_again(self, check: Callable[[Images, Owners], None]) -> None:
         """List the pool's images at their new place. check: raises an error for other owners, and nothing is kept."""
@@ -167,7 +183,10 @@ class RunData:
 
     def _read(self) -> Images:
         # Any plugin may be named here: in the pool the experiment names it, at a site the site itself.
-        images = read_images(self._splitter.data, self._cache)
+        if self._site and self._usable:
+            images = images_of_one_owner(self._site, self._cache)
+        else:
+            images = read_images(self._splitter.data, self._cache)
         return ignoring_copies(images) if "split" in self._setting.experiment.legacy else images
 
     def _key(self, run: str, seed: int) -> str:

@@ -136,6 +136,15 @@ def of_clients(site: SiteData, clients: Iterable[str]) -> Iterator[Refused]:
             yield Refused(f"site.yaml has no token for {client}", hint=f"quorate key-holder enrol {client}")
 
 
+def of_unit(policy: Policy, privacy: Privacy, *, has_patients: bool) -> Iterator[Refused]:
+    """Whether the run hides the site's patients. That shows whether the site's data name any at all."""
+    if has_patients and policy.level == "noise" and (policy.unit, privacy.unit) == ("auto", "image"):
+        yield Refused("this site has patients, whom privacy per image does not hide", hint="leave out privacy.unit")
+    if not has_patients and "group" in (policy.unit, privacy.unit):
+        hint = "name the groups in data.params of site.yaml, or use `unit: auto`"
+        yield Refused("privacy per group needs a group, such as a patient, and this site has none", hint=hint)
+
+
 def of_counts(
     policy: Policy, owners: Iterable["Owner"], *, masked: bool, counts_absent: bool = False
 ) -> Iterator[Refused]:
@@ -190,7 +199,7 @@ def _of_members(notice: Notice, experiment: Experiment) -> Iterator[Refused]:
 def _of_privacy(site: SiteData, experiment: Experiment) -> Iterator[Refused]:
     """A site can only vouch for noise that it adds and accounts for itself, which rules out the unit `client`."""
     policy, privacy = site.policy, experiment.privacy
-    if privacy is None or not privacy.is_per_unit or (policy.unit == "group" != privacy.unit):
+    if privacy is None or not privacy.is_per_unit or (policy.unit, privacy.unit) == ("group", "image"):
         hint = f"set privacy: {{epsilon: ..., unit: {policy.unit}}} in the experiment"
         if experiment.evaluate.all_images:  # `evaluate --at`, for which the user has written no experiment
             hint = "send its owner an export, to run `quorate evaluate` there"

@@ -1,6 +1,7 @@
 """A client's part of differential privacy and secure aggregation (docs/privacy.md).
 
 `protected_update` turns an update into what is sent, with the steps in `learning.privacy`. With privacy per image or
-group, `answers` bounds a site's spending, and `noisy_counts` makes the scores that may leave. `weak_units` warns the
-owner of copies, and `image_history` tells a run how the site's images have changed.
+group, `answers` bounds a site's spending, and `noisy_counts` makes the scores that may leave. `usable_images` leaves
+out what would make a task fail, `weak_units` warns the owner of look-alikes, and `image_history` tells a run how the
+site's images have changed.
 """

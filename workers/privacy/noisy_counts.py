@@ -1,24 +1,24 @@
 """Counts a site's right and wrong answers, and adds noise. This takes no budget from the training.
 
-The proof, for two data sets that differ only in one image or group:
+The proof, for two data sets that differ only in one unit of privacy:
 
 - If it has a training image, it is not counted. The counts then depend on it only through the model, which is private
   already, so it pays only for the updates.
-- If it has none, no update depends on it. It adds at most 1 to the cells of each table together, because each of a
-  group's n images counts 1 / n. So it moves t tables by at most sqrt(t) in the L2 norm, and pays only for the counts.
+- If it has none, no update depends on it. It adds at most 1 to the cells of each table together, because each of its
+  n images counts 1 / n. So it moves t tables by at most sqrt(t) in the L2 norm, and pays only for the counts.
 
-Which case holds depends on no other unit (`with_independent_parts`). The gate chooses the noise so that the counts
+Which case holds depends on no other unit (`Splitter.independent`). The gate chooses the noise so that the counts
 cost no more than the updates have.
 """
 
 from dataclasses import dataclass
 from math import sqrt
 
-import numpy as np
 import torch
 
 from quorate.data.splitting.owners import Owner
 from quorate.learning.privacy import noise
+from quorate.learning.privacy.units import unit_numbers
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.workers.scoring.owner_scores import Scored
 
@@ -48,10 +48,6 @@ class ExactCounts:
 
 
 def weights_of_test_images(owner: Owner, unit: str) -> torch.Tensor:
-    """Return how much each test image counts. A split that comes with the data may have a group in both parts."""
-    if unit != "group":
-        return torch.ones(len(owner.parts.test), dtype=torch.float64)
-    groups = np.array(owner.images.groups)
-    tested = groups[owner.parts.test]
-    _, places, sizes = np.unique(tested, return_inverse=True, return_counts=True)
-    return torch.from_numpy(~np.isin(tested, groups[owner.parts.train]) / sizes[places])
+    """Return how much each test image counts: those of a unit count 1 together."""
+    units = unit_numbers(owner, owner.parts.test, unit)
+    return 1 / units.bincount()[units].double()

@@ -1,5 +1,6 @@
 """Finds the pictures and patients that count as several units of privacy, and so have a larger epsilon.
 
+These are pictures that were saved again, what several simulated owners have, and patients under `unit: image`.
 Each unit is clipped by itself, so k units move a sum k times as far as one. That costs k^2 times as much (see
 `spending`). Owners without masks add their own noise, and only their costs add up. The figures are upper bounds: they
 are reached if the run spends its budget, and the units are all trained on or all tested on.
@@ -22,7 +23,8 @@ from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import with_copies
 from quorate.data.images import Images
 from quorate.data.path_list import PathList
-from quorate.data.splitting.owners import Owners
+from quorate.data.splitting.owners import Owner, Owners
+from quorate.data.splitting.private_units import private_units
 from quorate.infra.terminal.formatting import counted, path_text
 from quorate.learning.privacy.accounting import cost_of, epsilon_of
 from quorate.schemas.advice import Command, Flag, Wording, advise
@@ -34,7 +36,7 @@ LISTS_THEM = Wording(advise("; `{}` lists them", Command("check", "FILE", Flag("
 
 @dataclass(frozen=True)
 class Promise:
-    """What a run or a policy promises each `image` or `group`. has_masks: the owners share the noise."""
+    """What a run or a policy promises each `unit`, as in `privacy`. has_masks: the owners share the noise."""
 
     epsilon: float
     delta: float
@@ -64,10 +66,10 @@ class Promise:
 
 
 class _File(NamedTuple):
-    """unit: its group or its position, which tells it from the other units of its owner."""
+    """unit: tells it from the other units of its owner."""
 
     owner: str
-    unit: str | int
+    unit: str
     path: str
 
 
@@ -81,22 +83,20 @@ class WeakUnits:
 
     def warnings(self, *, at_site: bool = False) -> list[str]:
         """Return the warnings, each with its cure."""
-        return [*self.of_copies(), *self._of_patients(at_site=at_site)]
+        return [*self.of_copies(), *self._of_patients(at_site=at_site), *self._of_joined_patients()]
 
     def of_copies(self) -> Iterator[str]:
-        """Yield a warning if identical files are in several units, and one if files that only look alike are."""
-        is_per_group, epsilon = self.promise.unit == "group", f"epsilon {self.promise.epsilon:g}"
-        cure = "keep each in one group" if is_per_group else "keep one file of each"
+        """Yield a warning if several owners have identical files, and one if files of several units look alike."""
+        epsilon = f"epsilon {self.promise.epsilon:g}"
         if sets := self._copies:
             yield (
-                f"{epsilon} does not hold for {counted(len(sets), 'picture')} with copies {self._where(sets)}: it is "
-                f"{self._worst(sets)}, which is in {self._extent(sets[0])} ({cure}{LISTS_THEM})"
+                f"{epsilon} does not hold for {counted(len(sets), 'picture')} that several owners have: it is "
+                f"{self._worst(sets)} (leave each with one owner{LISTS_THEM})"
             )
         if sets := self._look_alikes:
             yield (
-                f"pictures look alike in {counted(len(sets), 'set')} {self._where(sets)}, but may be different ones. "
-                f"If they are copies, {epsilon} is {self._worst(sets)}, whose set has {self._extent(sets[0])} "
-                f"(only then {cure}{LISTS_THEM})"
+                f"pictures look alike in {counted(len(sets), 'set')}, but may be different ones. If they are copies, "
+                f"{epsilon} is {self._worst(sets)} (only then keep one file of each{LISTS_THEM})"
             )
 
     def listing(self) -> Iterator[str]:
@@ -104,19 +104,13 @@ class WeakUnits:
         for kind, sets in (("copies of one picture", self._copies), ("pictures that look alike", self._look_alikes)):
             yield from (f"{kind}: {', '.join(map(_shown, files))}" for files in sets)
 
-    def _where(self, sets: Sequence[Sequence[_File]]) -> str:
-        return "in several groups" if self.promise.unit == "group" else f"({sum(map(len, sets)):,} files)"
-
     def _worst(self, sets: Sequence[Sequence[_File]]) -> str:
         return f"{self.promise.weakened(self._norms(sets[0]))} for {_shown(sets[0][0])}"
-
-    def _extent(self, files: Iterable[_File]) -> str:
-        return counted(len(_units(files)), "group" if self.promise.unit == "group" else "file")
 
     def of_shared_groups(self) -> Iterator[str]:
         """Yield a warning if protected groups are at several owners. Equal names may also be different patients."""
         shared = [set(owners) for owners in self._owners_by_group.values() if len(set(owners)) > 1]
-        if shared and self.promise.unit == "group":
+        if shared and self.promise.unit != "image":
             epsilon = self.promise.weakened(max(map(self.promise.norms, shared)))
             yield (
                 f"several owners have images of the same patients or groups ({len(shared):,}), whose epsilon is then "
@@ -128,13 +122,27 @@ class WeakUnits:
         if not several or self.promise.unit != "image":
             return
         largest = max(several, key=self.promise.norms)
-        cure = "write `unit: group` in the policy of site.yaml" if at_site else "write privacy.unit: group"
-        cure = cure if self.owners.has_groups else f"name a group for every image, and {cure}"
+        cure = "write `unit: auto` in the policy of site.yaml" if at_site else "write privacy.unit: auto"
         yield (
             f"epsilon {self.promise.epsilon:g} holds for single images, not for patients or other groups with several "
             f"({len(several):,}): it is {self.promise.weakened(self.promise.norms(largest))} for one with "
             f"{len(largest):,} images ({cure})"
         )
+
+    def _of_joined_patients(self) -> Iterator[str]:
+        """One blank picture can make a single unit of all patients, from which a model learns next to nothing."""
+        patients = defaultdict[tuple[str, str], set[str]](set)
+        for name, owner in self.owners.clients.items():
+            for unit, group in zip(self._units_of(owner), owner.images.groups, strict=False):
+                patients[name, unit].update(filter(None, [group]))
+        if self.promise.unit != "image" and (most := max(map(len, patients.values()), default=0)) > 1:
+            yield (
+                f"up to {most:,} patients or other groups have identical files, so they count as one in the training "
+                "(keep each file in one group)"
+            )
+
+    def _units_of(self, owner: Owner) -> list[str]:
+        return list(map(str, private_units(owner.images, by_patient=self.promise.unit != "image")))
 
     @cached_property
     def _owners_by_group(self) -> dict[str, list[str]]:
@@ -168,9 +176,8 @@ class WeakUnits:
 
     def _files(self) -> Iterator[_File]:
         for name, owner in self.owners.clients.items():
-            groups = owner.images.groups if self.promise.unit == "group" else ()
-            for place, path in enumerate(PathList(owner.images.paths).strings):
-                yield _File(name, (groups and groups[place]) or place, path)
+            for unit, path in zip(self._units_of(owner), PathList(owner.images.paths).strings, strict=True):
+                yield _File(name, unit, path)
 
     @cached_property
     def _images(self) -> Images:
@@ -185,7 +192,7 @@ class WeakUnits:
         return self.promise.norms(owner for owner, _ in _units(files))
 
 
-def _units(files: Iterable[_File]) -> set[tuple[str, str | int]]:
+def _units(files: Iterable[_File]) -> set[tuple[str, str]]:
     return {(file.owner, file.unit) for file in files}
 
 

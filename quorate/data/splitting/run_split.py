@@ -1,6 +1,6 @@
 """The split of one run: decided when the run begins, and the same for every later task on every machine."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -12,7 +12,8 @@ from pydantic import ValidationError
 from quorate.data.image_contents import with_contents
 from quorate.data.images import Images
 from quorate.data.splitting.fold_records import drawn_folds, with_folds, with_more_training
-from quorate.data.splitting.owners import Owners, owners_of
+from quorate.data.splitting.owners import Owner, Owners, owners_of
+from quorate.data.splitting.private_units import without_learned_tests
 from quorate.data.splitting.shared_tests import with_tests_once
 from quorate.data.splitting.split_records import as_recorded, first_record, next_record, recorded_images
 from quorate.infra.disk.files import read_whole, write_whole
@@ -36,7 +37,8 @@ def ignoring_copies(images: Images) -> Images:
 class Splitter:
     """Divides images as `owners_of` does, but keeps the parts that are on record. Raises DataError, PluginError.
 
-    independent: no image affects the part of another, so no record does either.
+    independent: no unit of privacy affects the part of another, so no record does either. No unit is both learned from
+    and tested on. by_patient: these units are patients, where the data name any. usable: leaves images out first.
     secret: a site's seed for such parts. With seeds of its choice, the orchestrator could solve the counts for names.
     uses_all_labels: the run cross-validates, or with independent parts trains on the validation images too.
     keeps_val: cross-validation leaves the validation images alone, because they certify an error rate.
@@ -51,14 +53,17 @@ class Splitter:
     uses_all_labels: bool = False
     keeps_val: bool = False
     test_share: float | None = None
+    by_patient: bool = True
+    usable: Callable[[Owner], Owner] = lambda owner: owner
 
     @classmethod
     def of(cls, experiment: Experiment, data: Data, site: str | None = None) -> Self:
         """The one that an experiment asks for."""
-        independent = bool(experiment.privacy and experiment.privacy.is_per_unit)
+        privacy = experiment.unit_privacy
         return cls(
-            data, experiment.seed, site, independent, uses_all_labels=bool(experiment.use_all_labels),
+            data, experiment.seed, site, bool(privacy), uses_all_labels=bool(experiment.use_all_labels),
             keeps_val=bool(experiment.evaluate.error_rate), test_share=experiment.evaluate.test_share,
+            by_patient=not privacy or privacy.unit != "image",
         )  # fmt: skip
 
     @property
@@ -116,10 +121,15 @@ class Splitter:
             images, self.data, seed=self.seed, site=self.site, independent=self.independent, secret=self.secret,
             test_share=None if self.independent else self.test_share,
         )  # fmt: skip
-        if not (self.independent and self.uses_all_labels):
+        if not self.independent:
             return owners
-        clients = {name: replace(owner, parts=owner.parts.without_val()) for name, owner in owners.clients.items()}
-        return replace(owners, clients=clients)
+        clients = {name: self._private(self.usable(owner)) for name, owner in owners.clients.items()}
+        held_out = {name: self.usable(owner) for name, owner in owners.held_out.items()}
+        return replace(owners, clients=clients, held_out=held_out)
+
+    def _private(self, owner: Owner) -> Owner:
+        owner = without_learned_tests(owner, by_patient=self.by_patient)
+        return replace(owner, parts=owner.parts.without_val()) if self.uses_all_labels else owner
 
 
 @dataclass(frozen=True)

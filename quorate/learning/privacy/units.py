@@ -1,4 +1,4 @@
-"""Differential privacy per image or per group: what a unit is, and how much it may add to a sum.
+"""Differential privacy per image or per group: how much a unit (`splitting.private_units`) may add to a sum.
 
 The guarantee compares two runs in which one unit has its images or is blank, and all else is equal. So nothing that one
 unit contributes may depend on another, except through sums that have been noised.
@@ -7,30 +7,33 @@ unit contributes may depend on another, except through sums that have been noise
 import numpy as np
 import torch
 
+from quorate.data.images import Indices
 from quorate.data.splitting.owners import Owner, Owners
+from quorate.data.splitting.private_units import private_units
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment, SiteData
+from quorate.schemas.experiment import Experiment
 
 
-def check_units(experiment: Experiment, owners: Owners, site: SiteData | None = None) -> None:
-    """Raise ConfigError if the data do not allow the experiment's unit of privacy."""
-    if not (experiment.privacy and experiment.privacy.is_per_unit):
-        return
-    unit = experiment.privacy.unit
-    if site and (site.data.partition or len(owners.clients) > 1):
-        hint = "leave out the partition, or the column of owners, in site.yaml"
-        raise ConfigError(f"privacy per {unit} needs a site that is one owner", hint=hint)
-    if unit == "group" and not owners.has_groups:
-        hint = "name the groups in data.params, or use `unit: image`"
+def check_units(experiment: Experiment, owners: Owners) -> None:
+    """Raise ConfigError if simulated owners lack the groups that the experiment wants to hide."""
+    if experiment.privacy and experiment.privacy.unit == "group" and not owners.has_groups:
+        hint = "name the groups in data.params, or leave out privacy.unit"
         raise ConfigError("privacy per group needs a group, such as a patient, for every image", hint=hint)
 
 
+def unit_numbers(owner: Owner, part: Indices, unit: str) -> torch.Tensor:
+    """A number for the unit of each image in a part, counted from 0. unit: as in `privacy`."""
+    units = private_units(owner.images, by_patient=unit != "image")
+    return torch.from_numpy(np.unique(units[part], return_inverse=True)[1])
+
+
 def training_groups(experiment: Experiment, owner: Owner) -> torch.Tensor | None:
-    """A number for the group of each training image, if groups are the unit of privacy."""
-    if not (experiment.privacy and experiment.privacy.unit == "group"):
+    """`Client.groups`: the unit of each training image. None if each is a unit by itself, or none is hidden."""
+    if not experiment.unit_privacy:
         return None
-    return torch.from_numpy(np.unique(np.array(owner.images.groups)[owner.parts.train], return_inverse=True)[1])
+    numbers = unit_numbers(owner, owner.parts.train, experiment.unit_privacy.unit)
+    return numbers if len(numbers.unique()) < len(numbers) else None
 
 
 def training_hash(owner: Owner) -> str:
@@ -52,8 +55,11 @@ def clipped_sum(left: torch.Tensor, right: torch.Tensor, groups: torch.Tensor | 
     left, right = (left / norms.clamp(min=1)).where(norms.isfinite(), 0), right.where(norms.isfinite(), 0)
     if groups is None:
         return left.T @ right
-    total = left.new_zeros(left.shape[1], right.shape[1])
-    for members in torch.split(groups.argsort(stable=True), groups.bincount().tolist()):
-        own = left[members].T @ right[members]
-        total += own / own.norm().clamp(min=1)
+    sizes = groups.bincount()
+    is_alone = sizes[groups] == 1
+    total = left[is_alone].T @ right[is_alone]
+    for members in torch.split(groups.argsort(stable=True), sizes.tolist()):
+        if len(members) > 1:
+            own = left[members].T @ right[members]
+            total += own / own.norm().clamp(min=1)
     return total
