@@ -113,7 +113,6 @@ class Cause(Code):
 
     # The run pauses.
     ABSENT_SITES = "absent sites"
-    OBJECTION = "objection"
 
     # The loop ignores an entry of the stream.
     DUPLICATE = "duplicate"

@@ -11,7 +11,6 @@ from pydantic import ValidationError
 
 from quorate.schemas.base import Facts, Frozen
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.exposure import Exposure
 from quorate.schemas.messages import ALL
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.migrations import behaviours
@@ -306,16 +305,6 @@ class ClosedEvent(Facts):
     privacy: PrivacySpent | None = None
 
 
-class ExposedEvent(Facts):
-    """The sums so far single these sites out. It replaces the earlier events of its kind.
-
-    note: what changed images show although they single nobody out.
-    """
-
-    exposures: tuple[Exposure, ...] = ()
-    note: str = ""
-
-
 class RefinedEvent(Problem):
     """A merge task ended. model: whether its model is used."""
 
@@ -390,10 +379,9 @@ class InvitedEvent(Facts):
 
 
 class PausedEvent(Problem):
-    """The run cannot go on without these sites. unagreed: it can if an operator agrees to single those out."""
+    """The run cannot go on without these sites."""
 
     sites: tuple[str, ...] = ()
-    unagreed: tuple[str, ...] = ()
 
 
 class OfflineEvent(Facts):
@@ -496,11 +484,6 @@ def first(events: Iterable[Event], kind: type[F]) -> F:
 def still_waiting(event: Event, version: int, now: float) -> WaitingEvent:
     """Return what is still true of a `waiting` event when the run is at this version. now: Unix seconds."""
     return first([event], WaitingEvent).after(now - event.wall, is_closed=event.version < version)
-
-
-def exposures_in(events: Iterable[Event]) -> tuple[Exposure, ...]:
-    """Return whom the sums of a run have singled out by the last of these events."""
-    return first(reversed(list(events)), ExposedEvent).exposures
 
 
 def held_versions(events: Iterable[Event], sites: Iterable[str]) -> dict[str, int]:

@@ -9,7 +9,6 @@ from pydantic import Field, NonNegativeInt
 
 from quorate.schemas.base import Frozen, Label, Name, Sha256
 from quorate.schemas.early_model import EarlyModel
-from quorate.schemas.exposure import Exposure
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.run_records import LedgerEntry
@@ -178,8 +177,6 @@ class Report(Frozen):
     pace: tuple[Pace, ...] = Field((), exclude_if=operator.not_, description="if a site cost much time")
     hold: Hold | None = Field(None, exclude_if=operator.not_, description="if the run waited after an early model")
     early: EarlyModel | None = Field(None, exclude_if=operator.not_, description="if this version is an early model")
-    exposures: tuple[Exposure, ...] = Field((), exclude_if=operator.not_, description="whom masked sums single out")
-    new_images: str = Field("", exclude_if=operator.not_, description="what changed images show if they expose nobody")
     refusals: dict[str, str] = Field({}, exclude_if=operator.not_, description="why sites took no part")
     why_waited: str = Field("", exclude_if=operator.not_, description="if secure aggregation made all sites wait")
     cross_validated: tuple[Name, ...] = Field(

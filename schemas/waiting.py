@@ -1,14 +1,13 @@
 """The event that says for whom a run waits, who has to act, and how the wait can end."""
 
 import operator
-from collections.abc import Collection
 from math import ceil
 from typing import Literal
 
 from pydantic import Field
 
 from quorate.schemas.base import Facts
-from quorate.schemas.names import first_names, joined
+from quorate.schemas.names import first_names
 
 MOST_NAMED = 8
 
@@ -120,12 +119,3 @@ def way_out(run: str, version: int, first_version: int = 0) -> str:
         return f"`quorate finish {run}` ends the run with version {version} and its scores"
     model = f"whose early model is {run}@{version - 1}" if version > 1 else "which has no model yet"
     return f"`quorate cancel {run}` ends the run, {model}"
-
-
-def way_out_of_objection(run: str, unagreed: Collection[str]) -> str:
-    """How to end a pause before a first sum. unagreed: the sites that it would single out, if an operator may agree."""
-    if not unagreed:
-        return way_out(run, 0)
-    sites = sorted(unagreed)
-    agree = f"`quorate agree {run} {' '.join(sites)}` goes on and exposes {joined(sites)}"
-    return f"{agree}; `quorate cancel {run}` ends the run"

@@ -122,13 +122,7 @@ class SentTasks:
         """Note that a worker has ended an attempt."""
 
     def withdraw(self, run: str, reason: Reason, is_unwanted: Callable[[SentTask], bool] = lambda _: True) -> None:
-        """Take the run's unwanted tasks out of their queues, or tell their workers to stop. Raises StoreError.
-
-        A notice always stays, because its site is exposed whatever becomes of the run.
-        """
-
-    def forget_notices(self, run: str) -> None:
-        """Let the bus publish the run's notices again, as it does if an ended run is resumed. Raises StoreError."""
+        """Take the run's unwanted tasks out of their queues, or tell their workers to stop. Raises StoreError."""
 
     def tell_pause(self, run: str, is_paused: bool) -> None:
         """Tell the run's sites and its key holder that it has paused, or goes on. Raises StoreError."""

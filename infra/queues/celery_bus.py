@@ -16,7 +16,7 @@ from quorate.infra.access.signatures import POOL
 from quorate.infra.celery_app import TASK, App, make_app
 from quorate.infra.clock import Clock
 from quorate.infra.network.tls import _RENEW, HINT, _is_out_of_date, certificate_error
-from quorate.infra.queues.bus import KEYS, LARGEST, LONGEST_S, ORCHESTRATOR, celery_id, is_notice, queue
+from quorate.infra.queues.bus import KEYS, LARGEST, LONGEST_S, ORCHESTRATOR, celery_id, queue
 from quorate.infra.queues.redis_sent_tasks import RedisSentTasks
 from quorate.infra.state_store.redis_state import PASSWORD, check_server, client, is_permanent, store_errors
 from quorate.schemas.errors import BusError, ConfigError, SettingsError, StoreError, StoreUnavailable
@@ -64,18 +64,11 @@ class CeleryBus:
         check_broker(self._app)
 
     def send(self, task: Task | TaskReference, site: str | None) -> None:
-        """As Bus. The message never expires, because workers' clocks can be wrong. A run sends a notice only once.
+        """As Bus. The message never expires, because workers' clocks can be wrong.
 
         Raises BusError for lost connections, time-outs and servers that are busy; StoreError if the broker refuses the
         message; ConfigError if the task is too large or its deadline too long.
         """
-        if not (self.sent and isinstance(task, Task) and is_notice(task, site)):
-            self._publish(task, site)
-        elif not self.sent.has_published(task, site):
-            self._publish(task, site)
-            self.sent.add_published(task, site)
-
-    def _publish(self, task: Task | TaskReference, site: str | None) -> None:
         text = task.model_dump_json()
         may_go_on = site and task.kind in STARTING  # the run waits for as long as such a task advances
         soft = max(1, math.ceil(stretched(task.deadline_s) if may_go_on else task.deadline_s))

@@ -9,10 +9,10 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from quorate.infra.queues.bus import KEYS, LONGEST_S, SentTasks, is_notice, queue
+from quorate.infra.queues.bus import KEYS, LONGEST_S, SentTasks, queue
 from quorate.infra.state_store.redis_state import client, key, store_errors
 from quorate.schemas.experiment import WEEK_S
-from quorate.schemas.messages import Header, Manifest, Task, TaskFailure
+from quorate.schemas.messages import Header, Manifest, TaskFailure
 from quorate.schemas.withdrawals import (
     MARKS,
     STATES_BYTES,
@@ -35,7 +35,7 @@ Sent = dict[str, SentTask]
 
 
 class RedisSentTasks(SentTasks):
-    """Keeps a hash `sent`, the sets `sites` and `notices`, and a flag `paused`, per run.
+    """Keeps a hash `sent`, a set `sites`, and a flag `paused`, per run.
 
     It also remembers its own part of the first two, in case Redis is emptied.
     """
@@ -83,22 +83,6 @@ class RedisSentTasks(SentTasks):
         with store_errors("tasks"):
             self._tell_all(run, final_line(run, version))
 
-    def has_published(self, task: Task, site: str | None) -> bool:
-        """Whether the run has left this site a notice with the same words. Raises StoreError."""
-        with store_errors("tasks"):
-            return bool(self._state.sismember(key(task.run, "notices"), _notice_mark(task, site)))
-
-    def add_published(self, task: Task, site: str | None) -> None:
-        """Note a notice after it is published. Raises StoreError."""
-        name = key(task.run, "notices")
-        with store_errors("tasks"), self._state.pipeline(transaction=False) as pipeline:
-            pipeline.sadd(name, _notice_mark(task, site)).expire(name, KEPT_S).execute()
-
-    def forget_notices(self, run: str) -> None:
-        """As SentTasks."""
-        with store_errors("tasks"):
-            self._state.delete(key(run, "notices"))
-
     def hear(self, answer: Manifest | TaskFailure) -> None:
         """As SentTasks."""
         if answer.run in self._own:
@@ -111,7 +95,6 @@ class RedisSentTasks(SentTasks):
             copies = Counter((task.task_id, task.attempt) for task in sent.values())
             ended = {attempt for attempt in self._answered[run] if copies[attempt] == 1}  # else another copy may run
             done = {id for id, task in sent.items() if (task.task_id, task.attempt) in ended}
-            done |= {id for id, task in sent.items() if is_notice(task, task.site)}  # only leaves the list
             unwanted = {id: task for id, task in sent.items() if id not in done and is_unwanted(task)}
             for id in unwanted.keys() - self._unqueue(unwanted):
                 self._state.set(key(MARKS, "beat", id), reason, ex=round(LONGEST_S))
@@ -159,10 +142,6 @@ class RedisSentTasks(SentTasks):
                 if (id := _mark_of(site, message)) in unwanted and self._bus.lrem(KEYS + queue(site), 1, message):
                     removed.add(id)
         return removed
-
-
-def _notice_mark(task: Task, site: str | None) -> str:
-    return mark_id(site, task.model_dump_json(include={"notice"}))
 
 
 def _mark_of(site: str | None, message: str) -> str:

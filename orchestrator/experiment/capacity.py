@@ -4,9 +4,7 @@ import shutil
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from quorate.data.label_matrix import recorded_labels
 from quorate.data.splitting.owners import Owners
-from quorate.data.splitting.split_gaps import filled_folds, find_gaps
 from quorate.infra import memory
 from quorate.infra.settings import Settings, folder
 from quorate.learning.footprint import (
@@ -24,7 +22,6 @@ from quorate.orchestrator.privacy.key_holder_client import invited_limit
 from quorate.schemas.advice import Command
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import Description
 from quorate.workers.execution.site_result import split_of
 
 
@@ -50,7 +47,7 @@ def of_simulation(plan: Plan, owners: Owners, environment: Settings) -> Fit:
         return Fit()
     splits = [split_of(owner) for owner in (owners.clients | owners.held_out).values()]
     classes, tower = len(starting_model.classes_of(plan.experiment, owners.classes)), Tower.of(plan)
-    if _is_too_large_for_folds(plan, owners) or against_masked_folds(plan, owners):
+    if _is_too_large_for_folds(plan, owners):
         plan = plan.without_folds()
     try:
         shapes = Shapes.for_classes(plan, classes, tower)
@@ -63,29 +60,6 @@ def of_simulation(plan: Plan, owners: Owners, environment: Settings) -> Fit:
         _check_memory(needs, plan.experiment, fit)
         _check_disk(needs, plan.experiment, environment, fit)
     return fit
-
-
-def against_masked_folds(plan: Plan, owners: Owners) -> str:
-    """Return why a masked simulation will do without the folds of these owners; empty if it will not, or is unmasked.
-
-    Raises ConfigError.
-    """
-    if not fold_rules.has_masked_folds(plan.experiment) or _is_too_large_for_folds(plan, owners):
-        return ""
-    pool = Description(
-        clients={name: split_of(owner) for name, owner in owners.clients.items()},
-        classes=owners.classes,
-        fingerprint="unknown",
-        recorded=_recorded_labels(owners) if owners.objective == "multi_label" else None,
-        gaps=find_gaps(owners),
-        filled_folds=filled_folds(owners),
-    )
-    return plan.against_folds([pool], len(starting_model.classes_of(plan.experiment, owners.classes)))
-
-
-def _recorded_labels(owners: Owners) -> dict[str, tuple[str, ...]]:
-    known = {name: recorded_labels(owner.images.take(owner.parts.train)) for name, owner in owners.clients.items()}
-    return {name: labels for name, labels in known.items() if labels is not None}
 
 
 def _is_too_large_for_folds(plan: Plan, owners: Owners) -> bool:

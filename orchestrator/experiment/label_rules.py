@@ -13,16 +13,15 @@ from quorate.schemas.names import reading, unknown_names
 
 MOST_NAMED = 8
 
-CURES = "lower rounds.floor, or ask the sites that record them for `share_lone_labels: true` in their policy"
-CURES_IN_SIMULATION = "lower rounds.floor, or leave out secure_aggregation"
+CURES = "lower rounds.floor, or leave out secure_aggregation"
 
 
 def exposed_labels(sites: Iterable[Description], floor: int, clients: Collection[str] | None = None) -> set[str]:
-    """Return the labels, as `reading` spells them, that a masked sum of these clients would show against a policy.
+    """Return the labels, as `reading` spells them, that a masked sum of these clients would not hide.
 
     clients: by default all that train.
     """
-    recorders, objected, complete = Counter[str](), set[str](), 0
+    recorders, complete = Counter[str](), 0
     for site in sites:
         for client, split in site.clients.items():
             if not split.train or (clients is not None and client not in clients):
@@ -31,8 +30,7 @@ def exposed_labels(sites: Iterable[Description], floor: int, clients: Collection
                 complete += 1
                 continue
             recorders.update(set(map(reading, labels)))
-            objected.update(() if site.shares_lone_labels else map(reading, labels))
-    return {label for label in objected if recorders[label] + complete < floor}
+    return {label for label in recorders if recorders[label] + complete < floor}
 
 
 def left_out(experiment: Experiment, sites: Collection[Description], classes: Sequence[str]) -> tuple[str, ...]:
@@ -40,21 +38,8 @@ def left_out(experiment: Experiment, sites: Collection[Description], classes: Se
     exposed = exposed_labels(sites, experiment.rounds.floor) if experiment.secure_aggregation else set()
     found = tuple(name for name in classes if reading(name) in exposed)
     if found and len(found) == len(classes):
-        raise ConfigError(f"no label is left, because {_cause(experiment)}", hint=_cures(experiment))
+        raise ConfigError(f"no label is left, because {_cause(experiment)}", hint=CURES)
     return found
-
-
-def unrecorded(experiment: Experiment, sites: Collection[Description]) -> dict[str, tuple[str, ...]]:
-    """Return the labels that a masked run learns without an owner, for each owner that says which it records."""
-    recorded = {owner: labels for site in sites for owner, labels in (site.recorded or {}).items()}
-    if not (recorded and experiment.secure_aggregation):
-        return {}
-    spelled = {reading(name): name for site in sites for name in site.classes}
-    learned = spelled.keys() - exposed_labels(sites, experiment.rounds.floor)
-    return {
-        owner: tuple(spelled[label] for label in sorted(learned.difference(map(reading, labels))))
-        for owner, labels in recorded.items()
-    }
 
 
 def warnings(agreed: Setting) -> Iterable[str]:
@@ -62,7 +47,7 @@ def warnings(agreed: Setting) -> Iterable[str]:
     labels, experiment = agreed.left_out_labels, agreed.experiment
     for start in range(0, len(labels), MOST_NAMED):
         names = ", ".join(labels[start : start + MOST_NAMED])
-        yield f"the run does not learn {names}: {_cause(experiment)} ({_cures(experiment)})"
+        yield f"the run does not learn {names}: {_cause(experiment)} ({CURES})"
 
 
 def against_late_site(agreed: Setting, sites: Collection[Description], late: Description) -> str:
@@ -77,7 +62,3 @@ def against_late_site(agreed: Setting, sites: Collection[Description], late: Des
 
 def _cause(experiment: Experiment) -> str:
     return f"fewer than {experiment.rounds.floor} owners record each, so masks would not hide their sums"
-
-
-def _cures(experiment: Experiment) -> str:
-    return CURES if experiment.sites else CURES_IN_SIMULATION

@@ -13,7 +13,6 @@ from quorate.learning.orchestrator_plugins import Aggregator, Latency, Presence,
 from quorate.learning.pipeline import Codec, Transform
 from quorate.learning.unused_params import is_bundled, own_warnings, under, unused
 from quorate.models._base import Backbone
-from quorate.orchestrator.experiment import fold_rules, masked_folds
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.straggler_policy import Reason, StragglerPolicy
 from quorate.orchestrator.privacy.budget import Budget
@@ -29,8 +28,7 @@ from quorate.schemas.rounds import COUNTS
 class Plan:
     """An experiment with its plugins loaded.
 
-    members: the owners of every sum, once a site has demanded that they stay the same (`policy.same_members`).
-    least_for_folds: how many owners the first sum needs, so that it hides each class in each fold (`masked_folds`).
+    members: the owners of every sum, once a site has demanded that they stay the same.
     """
 
     experiment: Experiment
@@ -43,27 +41,19 @@ class Plan:
     presence: Presence
     transforms: tuple[Transform, ...]
     members: frozenset[str] = frozenset()
-    least_for_folds: int = 0
 
-    def among(self, sites: Collection[Description]) -> Self:
-        """Return the plan for the sites of version 0."""
-        plan = self._with_members(sites)
-        if not (plan.straggler_policy.has_same_members and fold_rules.has_masked_folds(self.experiment)):
-            return plan
-        return replace(plan, least_for_folds=masked_folds.fewest_owners(self.experiment, sites))
+    least_for_folds = 0
 
-    def against_folds(self, sites: Collection[Description], classes: int) -> str:
-        """Return why a run that begins with these sites must do without the folds that it asks for; else empty."""
-        if reason := fold_rules.against_folds(self.experiment, sites, classes):
-            return reason
-        has_same_members = self._with_members(sites).straggler_policy.has_same_members
-        return masked_folds.against_sites(self.experiment, sites, has_same_members=has_same_members)
+    def against_folds(self, *_: object) -> str:
+        """Return nothing. It goes with its last caller."""
+        return ""
 
     def without_folds(self) -> Self:
         """Return the plan in which all owners keep the plain split."""
         return replace(self, experiment=self.experiment.with_all_labels(False))
 
-    def _with_members(self, sites: Collection[Description]) -> Self:
+    def among(self, sites: Collection[Description]) -> Self:
+        """Return the plan for the sites of version 0."""
         if not (self.versions and self.experiment.secure_aggregation and any(site.same_members for site in sites)):
             return self
         owners = (owner for site in sites for owner, split in site.clients.items() if split.train)
@@ -87,7 +77,7 @@ class Plan:
     def least(self) -> int:
         """The fewest clients whose updates make a version, even if fewer could be asked."""
         if self.experiment.is_protected:
-            return max(self.experiment.rounds.floor, self.least_for_folds)
+            return self.experiment.rounds.floor
         return self.aggregator.least
 
     @property

@@ -33,7 +33,7 @@ from quorate.learning.class_texts import ClassCheck, check_classes
 from quorate.learning.privacy.units import check_units
 from quorate.learning.setting import agree
 from quorate.models._base import Backbone
-from quorate.orchestrator.experiment import capacity, fold_rules, loader, masked_folds, starting_model
+from quorate.orchestrator.experiment import capacity, loader, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage.places import moved_setting
 from quorate.schemas.advice import Command, Flag, advise
@@ -94,28 +94,6 @@ def doomed_warnings(plan: Plan) -> list[str]:
     if plan.versions and 0 < (sites := len(plan.experiment.sites or ())) < plan.least:
         return [f"unless a site has several owners, the run will be refused: {too_few_owners(plan, sites)}"]
     return []
-
-
-def site_fold_warnings(plan: Plan) -> Iterator[str]:
-    """A warning if a masked run has too few sites for folds. Only the run learns what classes they have."""
-    if (sites := plan.experiment.sites) and (reason := masked_folds.against_count(plan.experiment, len(sites))):
-        yield f"{fold_rules.PLAIN_SPLIT}: {reason}"
-
-
-def fold_warning(plan: Plan, images: Images, owners: Owners) -> str:
-    """Return the warning of a masked simulation that will do without its folds; else nothing. Raises ConfigError.
-
-    owners: as in a first run.
-    """
-    experiment = plan.experiment
-    if not (experiment.data and fold_rules.has_masked_folds(experiment)):
-        return ""
-    if earlier := starting_model.earlier_run(experiment):
-        splitter = Splitter.of(experiment, experiment.data)
-        record, _ = splitter.decide(images, [earlier.split or splitter.as_in(earlier).guess(images)])
-        owners = splitter.owners(images, record)
-    reason = capacity.against_masked_folds(plan, owners)
-    return reason and f"{fold_rules.PLAIN_SPLIT}: {reason}"
 
 
 def too_few_owners(plan: Plan, owners: int) -> ConfigError:

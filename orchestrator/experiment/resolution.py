@@ -11,6 +11,7 @@ from dataclasses import replace
 from quorate.learning.unused_params import is_changed
 from quorate.orchestrator.experiment import (
     backbone_choice,
+    fold_rules,
     following,
     method_defaults,
     opening_rules,
@@ -49,6 +50,7 @@ STEPS: tuple[Callable[[Draft], Iterable[Outcome]], ...] = (
     opening_rules.drop_opening,
     method_defaults.fit_to_standardised,
     following.drop_latest_models,
+    fold_rules.drop_for_masks,
     following.drop_folds,
     following.keep_validation_images,
     following.drop_long_tasks,

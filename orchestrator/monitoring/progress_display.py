@@ -19,7 +19,7 @@ from quorate.infra import activity
 from quorate.infra.terminal.formatting import counted, duration, listed, percent, plain, print_lines
 from quorate.infra.terminal.status_line import LiveDisplay
 from quorate.orchestrator.monitoring.time_left import TimeLeft, versions_after
-from quorate.schemas import events, exposure
+from quorate.schemas import events
 from quorate.schemas._site_classes import overview
 from quorate.schemas.advice import Command
 from quorate.schemas.base import Facts, set_to
@@ -35,7 +35,7 @@ from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.from_events.version_scores import newest_scores, scores_of
 from quorate.schemas.messages import ALL, Split
 from quorate.schemas.run_records import Event
-from quorate.schemas.waiting import KEY_HOLDER, WaitingEvent, held_model, way_out, way_out_of_objection
+from quorate.schemas.waiting import KEY_HOLDER, WaitingEvent, held_model, way_out
 
 SHOWN_REPEATS = 3
 """How many different reasons for rejected or lost updates get a line each. The others are only counted."""
@@ -271,11 +271,6 @@ class ProgressDisplay(LiveDisplay):
         match facts:
             case events.WarnedEvent():
                 self._print_once("warned", facts.reason, f"warning: {facts.reason}")
-            case events.ExposedEvent():
-                for said in exposure.warnings(facts.exposures):
-                    self._print_once("exposed", said, f"warning: {said}")
-                for said in filter(None, (facts.note, exposure.about_earlier_runs(facts.exposures))):
-                    self._print_once("exposed before", said, said)
             case events.NotedEvent():
                 self._print(facts.text)
             case events.ContinuedEvent():
@@ -319,9 +314,6 @@ class ProgressDisplay(LiveDisplay):
     def _paused(self, event: Event, facts: events.PausedEvent) -> None:
         has_begun = self.totals.counts["described"]
         self._tell(f"{self._open_version(event) if has_begun else self._label(event.version)} paused: {facts.reason}")
-        if facts.unagreed:
-            self._tell(way_out_of_objection(self.run, facts.unagreed))
-            return
         if why := why_all_wait(self.experiment.model_dump(), self.totals.evaluations):
             self._print_once("paused", why, why)
         self._tell(way_out(self.run, event.version, self.totals.evaluations.early_start.first_version))

@@ -18,15 +18,13 @@ from quorate.schemas.advice import Command, Flag
 from quorate.schemas.causes import Stop
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.events import AcceptedEvent, AnsweredEvent, AskedEvent, ClosedEvent, Update, of_type
-from quorate.schemas.exposure import MOST_NAMED
 from quorate.schemas.from_events._questions import Answers
 from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.from_events.visitors import VisitorsChoice
-from quorate.schemas.migrations import folds
-from quorate.schemas.names import joined
+from quorate.schemas.migrations import exposures, folds
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.report import Best, Report
 from quorate.schemas.run_records import Event, LedgerEntry
@@ -135,12 +133,11 @@ def _best(best: dict[str, Any], evaluations: Evaluations) -> Best:
 
 def _warnings(events: Iterable[Event], evaluations: Evaluations) -> Iterator[str]:
     """What the run has warned of, why it paused, and which sites were refused for good."""
+    yield from exposures.in_journal(events)
     for facts in map(kinds.facts_of, events):
         match facts:
             case kinds.WarnedEvent():
                 yield facts.reason
-            case kinds.PausedEvent() if facts.unagreed:
-                yield f"the run paused before a sum that would single out {joined(facts.unagreed, MOST_NAMED)}"
             case kinds.PausedEvent():
                 yield f"the run paused: {facts.reason}"
             case kinds.FinishedEvent() if facts.cause in _UNEXPECTED:
@@ -184,8 +181,6 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         warnings=(*dict.fromkeys(_warnings(events, totals.evaluations)), *totals.final_warnings(), *of_scores),
         **_traffic(totals),
         split_numbers=started.split_numbers,
-        exposures=kinds.exposures_in(events),
-        new_images=kinds.first(reversed(events), kinds.ExposedEvent).note,
         refusals=dict(totals.evaluations.refused),
         wasted_share=totals.wasted_share,
         mean_staleness=sum(lag * n for lag, n in lagged.items()) / lagged.total() if lagged else 0.0,

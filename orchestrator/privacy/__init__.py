@@ -2,7 +2,4 @@
 
 `budget` does the accounting. `mechanism` turns protected updates into a step of the model, and `masked_sum` removes
 their masks. `key_holder` is the second party, which `key_holder_server` serves and `key_holder_client` calls.
-
-`exposures` finds the sites that the sums single out. It applies `sum_rules` to each sum, and `weightings` to sums of
-the same members. `comparison` compares runs: exactly with `isolation`, and by the changed images with `differences`.
 """

@@ -19,7 +19,6 @@ from quorate.infra.terminal.formatting import one_line
 from quorate.orchestrator.monitoring.time_left import versions_after
 from quorate.orchestrator.service.spool import Ending, Job, Progress, Submission
 from quorate.orchestrator.service.supervisor import OUTAGE
-from quorate.orchestrator.storage import agreements
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, ConfigError, DataError, QuorateError, SettingsError
 from quorate.schemas.events import DeliveredEvent, first
@@ -40,7 +39,7 @@ FINAL = (ConfigError, DataError, BlobCorrupt, BlobMissing)
 
 _SLOW_TO_IMPORT = (
     "orchestrator.launching.launcher", "infra.queues.celery_bus", "infra.object_store.s3_blobs",
-    "orchestrator.service.submission", "cli.app", "cli.submit", "api.exposure_forecast",
+    "orchestrator.service.submission", "cli.app", "cli.submit", "api.submitting",
 )  # fmt: skip
 
 
@@ -130,17 +129,6 @@ def _pass_on(job: Job, flag: str, is_requested: Callable[[], bool]) -> None:
         time.sleep(POLL_S)
 
 
-def _pass_agreements_on(job: Job) -> None:
-    """Keep the state store told of the sites that the run may single out, even if it is emptied."""
-    state = None
-    while True:
-        with contextlib.suppress(QuorateError, OSError):
-            if (sites := job.agreed()) and not ((progress := job.progress()) and progress.version):
-                state = state or connect_state(settings.read())
-                agreements.add(state, job.name, sites)
-        time.sleep(POLL_S)
-
-
 def main(folder: str) -> int:
     """Be the loop of the job in a folder; the exit code."""
     job = Job(Path(folder))
@@ -151,7 +139,6 @@ def main(folder: str) -> int:
         with job.as_loop():
             for request in (("cancel", job.is_cancelled), ("finish", job.is_finishing)):
                 threading.Thread(target=_pass_on, args=(job, *request), daemon=True).start()
-            threading.Thread(target=_pass_agreements_on, args=(job,), daemon=True).start()
             return run(job)
     except KeyboardInterrupt:
         return OUTAGE

@@ -5,7 +5,6 @@ spare.log                     the output of a loop before it has a run
 runs/<run>/submission.json    what was submitted last
 runs/<run>/cancelled          the id of a submission that is to stop
 runs/<run>/finishing          the id of one that is to score its last version and end
-runs/<run>/agreed/<site>      the run may single this site out
 runs/<run>/loop.lock          locked while a loop runs; loop.log has its output
 runs/<run>/events.jsonl       the events of all its loops; progress.json sums them up
 runs/<run>/problem            why the last loop has stopped, until the next one starts
@@ -15,7 +14,7 @@ runs/<run>/ending.json        how a submission has ended
 import os
 import secrets
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,7 +24,7 @@ from pydantic import BeforeValidator, Field, ValidationError
 
 from quorate.infra.disk import files
 from quorate.infra.disk.file_locks import has_owner, locked
-from quorate.infra.disk.file_status import exists, matching
+from quorate.infra.disk.file_status import exists
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
 from quorate.orchestrator.storage.keys import valid_run_name
 from quorate.orchestrator.storage.run_listing import runs_with
@@ -208,23 +207,6 @@ class Job:
     def is_finishing(self) -> bool:
         """Whether the last submission was asked to finish."""
         return _text(self.folder / "finishing") == self.submission().id
-
-    def sites(self) -> tuple[str, ...]:
-        """The sites of the experiment; none if only the store knows it."""
-        if submitted := self.submission().experiment:
-            return tuple(submitted.get("sites") or ())
-        progress = self.progress()
-        return (progress.experiment.sites or ()) if progress else ()
-
-    def agree(self, sites: Iterable[str]) -> None:
-        """Let the run single these sites out. They must be valid names."""
-        for site in sites:
-            (self.folder / "agreed").mkdir(exist_ok=True)
-            files.write_whole(self.folder / "agreed" / site, b"")
-
-    def agreed(self) -> set[str]:
-        """The sites that the run may single out."""
-        return {file.name for file in matching(self.folder / "agreed", "[!.]*")}
 
     def problem(self) -> str:
         """Why the last loop has stopped, until the next one starts; else empty."""

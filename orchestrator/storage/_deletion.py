@@ -20,6 +20,7 @@ from quorate.orchestrator.storage.journal import FILE as JOURNAL
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
 from quorate.schemas.advice import Command
 from quorate.schemas.errors import BlobError, ConfigError, LeaseLost, ListingIncomplete, StoreError
+from quorate.schemas.migrations import leftovers
 from quorate.schemas.scores._trust import examples_file
 from quorate.workers.governance import _run_files
 from quorate.workers.governance.kept_results import KeptResults
@@ -77,7 +78,7 @@ def stored_keys(blobs: BlobStore, run: str) -> list[str]:
     """The keys of a run's objects. Raises BlobError, and ConfigError if they lie behind a link."""
     if isinstance(blobs, FileBlobs) and exists(folder := blobs.root / keys.root(run)) and not is_folder(folder):
         raise ConfigError(f"{folder} is not a folder of the store, but a link or a file", hint="remove it yourself")
-    return list(blobs.keys(keys.root(run)))
+    return [*blobs.keys(keys.root(run)), *leftovers.of_run(run, blobs.keys(leftovers.MEMBERS))]
 
 
 def unfinished_runs(blobs: BlobStore) -> list[str]:
@@ -113,8 +114,9 @@ def delete_stored(runtime: Runtime, blobs: BlobStore, run: str) -> None:
     """Delete a run's tasks, objects, stream and state. blobs: from `owning`. Raises BlobError, StoreError, OSError."""
     marks = (keys.final(run), keys.experiment(run))
     runtime.sent.withdraw(run, "deleted")
-    runtime.sent.forget_notices(run)
     runtime.stream.delete(run)
+    for key in leftovers.of_run(run, blobs.keys(leftovers.MEMBERS)):
+        blobs.delete(key)
     _delete_objects(blobs, run, marks)
     if isinstance(runtime.blobs, FileBlobs):  # interrupted writes have left hidden files, which have no key
         for file in files_in(runtime.blobs.root / keys.root(run)):

@@ -24,7 +24,7 @@ from quorate.data.splitting.group_split import units_of
 from quorate.data.splitting.label_records import with_relabelled
 from quorate.data.splitting.owners import Owner, Owners, owners_of, read_images
 from quorate.data.splitting.run_split import Splitter
-from quorate.data.splitting.split_gaps import filled_folds, find_gaps, site_test
+from quorate.data.splitting.split_gaps import find_gaps, site_test
 from quorate.discovery.check.data_warnings import data_findings, data_warnings
 from quorate.discovery.check.image_shapes import describe_shapes
 from quorate.discovery.check.leak_checks import leak_warnings
@@ -90,10 +90,6 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
     else:
         with findings.step("reading the data") as status:
             images, owners = preflight.read_data(experiment, environment)
-            if warning := preflight.fold_warning(plan, images, owners):
-                findings.warnings.append(warning)
-                plan = plan.without_folds()
-                images, owners = preflight.read_data(plan.experiment, environment)
             findings.warnings += data_warnings(images, owners.for_display(experiment.data), REPLACED)
             if earlier := starting_model.earlier_run(plan.experiment):
                 owners, classes = after_earlier_run(plan, earlier, images, findings)
@@ -190,7 +186,6 @@ def _note_what_sites_send(plan: Plan, findings: Findings) -> None:
     if waiting := about_slow_sites(experiment, plan.method, plan.aggregator, plan.transforms):
         findings.summary.append(waiting)
         findings.add_fact(waiting)
-    findings.warnings += preflight.site_fold_warnings(plan)
     for item in disclosures(experiment.model_dump(mode="json")):
         findings.add_fact(f"leaves each site: {item}")
     if sends := plan.method.unwrapped.sends:
@@ -224,7 +219,6 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         findings.warnings += data_warnings(images, owners, REPLACED)
         findings.urgent |= {str(own) for own in data_findings(images, owners) if own.kind == "groups as classes"}
         findings.warnings += untested_at_site(site, images, owners)
-        findings.facts += _unfilled_folds(site, images)
         _check_images(owners, findings, status, decoded=site.data.params.get("on_unreadable") == "skip")
         findings.summary += _notes_on_labels(images)
         findings.warnings += name_warnings(owners.classes)
@@ -472,17 +466,6 @@ def untested_at_site(site: SiteData, images: Images, owners: Owners) -> Iterator
     if not owners.clients.keys() <= gaps.owners.keys():
         for text in untested.of_classes(_untested(gaps, owners.classes), _noun(owners)):
             yield f"unless other sites make up for it, {text}"
-
-
-def _unfilled_folds(site: SiteData, images: Images) -> Iterator[str]:
-    """Name the classes for which a masked run with folds cannot count on this site."""
-    if not (site.policy.allows_folds and images.objective != "captions") or site.policy.epsilon:
-        return
-    splitter = Splitter(site.data, 0, "site", uses_all_labels=True)
-    owners = splitter.owners(images, splitter.decide(images)[0])
-    filled = set[str]().union(*filled_folds(owners).values()) if site.policy.per_class else set()
-    if rare := [name for name in owners.classes if name not in filled]:
-        yield f"a masked run has folds only if three other sites have {listed(rare, _MOST_NAMED)} in every fold"
 
 
 def _untested(gaps: Gaps, classes: Sequence[str]) -> Untested:

@@ -86,27 +86,23 @@ def run(
 
 
 @python_hints()
-def submit(
-    experiment: Source, *, name: str | None = None, agree: str | Iterable[str] = (), **changes: Any
-) -> "SubmittedRun":
+def submit(experiment: Source, *, name: str | None = None, **changes: Any) -> "SubmittedRun":
     """Hand an experiment to the coordinator's service in this folder, and return a handle to watch or wait for.
 
-    agree: the sites that the run may [single out](../masked-rounds.md#a-run-pauses-first) without a pause. The other
-    arguments are those of `run`. It checks and warns as `quorate submit` does. While the run is unfinished, the same
-    call continues it. Raises ConfigError, also if no service runs here, and DataError.
+    The arguments are those of `run`. It checks and warns as `quorate submit` does. While the run is unfinished, the
+    same call continues it. Raises ConfigError, also if no service runs here, and DataError.
     """
     logs.set_up_library()
     from quorate.api.submitted_run import SubmittedRun  # noqa: PLC0415
     from quorate.api.submitting import hand_over, running_service  # noqa: PLC0415
 
     name = None if name is None else str(name)
-    agreed = [agree] if isinstance(agree, str) else list(map(str, agree))
     spool = Spool()
     service = running_service(spool)
     from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
 
     with standard_settings(), settings.using(coordinator_settings()):
-        handed = hand_over(spool, service, resolved(experiment, name, changes), name, agreed)
+        handed = hand_over(spool, service, resolved(experiment, name, changes), name)
     print_note(f"run {handed.job.name} {handed.outcome}")
     return SubmittedRun(handed.job.name, handed.warnings)
 

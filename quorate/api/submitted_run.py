@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.api.agreeing import check_agreement, stored_sums
 from quorate.api.result import Result
 from quorate.infra import settings
 from quorate.infra.site_access import coordinator_settings, keyed_settings
@@ -116,14 +115,6 @@ class SubmittedRun:
         with settings.using(coordinator_settings()):
             ending = Follower(self._spool, self._job, stderr(), verbose=verbose, actions=self._actions).follow()
         return self._result(ending)
-
-    def agree(self, *sites: str) -> None:
-        """Let the run single these sites out, as `quorate agree` does. Raises ConfigError."""
-        if self.has_ended:
-            raise ConfigError(f"run {self.name} has already ended", hint="submit it again with agree=[...]")
-        with settings.using(coordinator_settings()):
-            check_agreement(sites, self._job.sites(), stored_sums())
-        self._job.agree(sites)
 
     def cancel(self) -> None:
         """Ask the run to stop, as `quorate cancel` does. Its last version stays. Does nothing if it has ended."""

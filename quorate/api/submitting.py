@@ -3,11 +3,9 @@
 Imports torch only when an experiment is handed over.
 """
 
-from collections.abc import Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from quorate.api.agreeing import check_agreement
 from quorate.api.findings import Findings
 from quorate.api.site_checks import checked_sites
 from quorate.infra import settings
@@ -41,14 +39,8 @@ def running_service(spool: Spool) -> Service:
     return service
 
 
-def hand_over(
-    spool: Spool, service: Service, resolved: Resolved, name: str | None, agree: Collection[str] = ()
-) -> HandedOver:
-    """Check an experiment, print its notes and warnings, and submit it. Raises ConfigError, DataError.
-
-    agree: the sites that the run may single out.
-    """
-    from quorate.api.exposure_forecast import Forecast  # noqa: PLC0415
+def hand_over(spool: Spool, service: Service, resolved: Resolved, name: str | None) -> HandedOver:
+    """Check an experiment, print its notes and warnings, and submit it. Raises ConfigError, DataError."""
     from quorate.orchestrator.service import submission  # noqa: PLC0415
 
     plan = submission.checked(resolved.experiment, service)
@@ -58,19 +50,11 @@ def hand_over(
     warnings = _warnings(plan, findings)
     for warning in warnings:
         print_warning(warning)
-    forecast = Forecast.read(plan)
-    check_agreement(agree, plan.experiment.sites or (), forecast.records if forecast else ())
     job, outcome = submission.submit(spool, plan, name, service)
-    job.agree(agree)
     resolved.announce()
-    exposures = list(forecast.warnings(job.name)) if forecast else []
-    for warning in exposures:
-        print_warning(warning)
-    for note in forecast.notes(job.name, job.agreed()) if forecast else ():
-        print_note(note)
     if job.progress():
         print_note(KEEPS_LABELS)
-    return HandedOver(job, outcome, (*warnings, *exposures))
+    return HandedOver(job, outcome, tuple(warnings))
 
 
 def _notes(plan: "Plan", findings: Findings) -> list[str]:

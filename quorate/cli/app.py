@@ -34,7 +34,6 @@ COMMANDS = {
     "report": "Report on a run, finished or not: text, JSON, HTML, TensorBoard.",
     "compare": "Compare runs, and sum up those that differ only in their seed.",
     "audit": "Check the history of a run: every update counted exactly once.",
-    "agree": "Let a paused run go on, although it singles sites out.",
     "finish": "End a run with its last version, and score that.",
     "cancel": "Ask a run to stop. Its last version stays.",
     "evaluate": "Score a model on labelled images, or compare two models.",
@@ -68,7 +67,7 @@ _GROUPS = {
     "Train": ("demo", "label", "init", "check", "run", "list"),
     "Read the results": ("runs", "report", "compare", "evaluate", "review"),
     "Use a model": ("adapt", "predict", "search", "serve", "export"),
-    "Coordinate sites": ("up", "site", "submit", "watch", "agree", "finish", "cancel"),
+    "Coordinate sites": ("up", "site", "submit", "watch", "finish", "cancel"),
     "At a site": ("join", "encode", "approve", "ledger"),
     "On your own servers": ("worker", "service", "gateway", "relay", "flower", "keys", "key-holder"),
 }

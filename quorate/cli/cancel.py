@@ -6,7 +6,6 @@ from quorate.infra import settings
 from quorate.infra.runtime import Runtime, connect
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import keys
-from quorate.orchestrator.storage.notices import send_notices_without_loop
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.schemas.advice import Command
 from quorate.schemas.errors import ConfigError
@@ -27,8 +26,6 @@ def cancel(name: str) -> None:
         runtime = stores_of_open_run(name, was_submitted=job.exists())
         runtime.state.flag(name, "cancel")
         is_running = runtime.state.owner(name) is not None
-        if not is_running:
-            send_notices_without_loop(runtime, name)
         runtime.sent.withdraw(name, "cancelled")  # there may be no loop to do it
     click.echo(f"run {name} {'will stop' if is_running else 'is cancelled'} at its last version", err=True)
 

@@ -97,7 +97,6 @@ def _check_experiment(
 ) -> tuple[str, str]:
     """Returns the experiment with all defaults as YAML, and the command that runs it."""
     from quorate.api.checks import add_notes, check_experiment  # noqa: PLC0415
-    from quorate.api.exposure_forecast import Forecast  # noqa: PLC0415
     from quorate.orchestrator.experiment.defaults import with_defaults  # noqa: PLC0415
     from quorate.orchestrator.experiment.loader import resolve_file  # noqa: PLC0415
     from quorate.orchestrator.experiment.preflight import checked_plan  # noqa: PLC0415
@@ -108,10 +107,6 @@ def _check_experiment(
     document = yaml.safe_dump(with_defaults(plan), sort_keys=False, allow_unicode=True)
     check_experiment(plan, environment, findings)
     check_sites(experiment, findings, is_new_run=True)
-    if forecast := Forecast.read(plan):
-        findings.warnings[:0] = forecast.warnings()
-        for note in forecast.notes():
-            findings.add_fact(note, is_main=True)
     add_notes(resolved, findings)
     return document, "submit" if experiment.sites and Spool().service() else "run"
 

@@ -8,7 +8,6 @@ from quorate.cli.options import SiteName
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.redis_users import RedisUsers
 from quorate.infra.access.signatures import POOL, describe
-from quorate.infra.queues.celery_notices import renewing_notices
 from quorate.infra.settings import Settings
 from quorate.infra.site_access import keyed_settings
 from quorate.infra.terminal.formatting import echo
@@ -43,9 +42,8 @@ def rotate(sites: tuple[str, ...]) -> None:
     Pool workers reread QUORATE_WORKER_KEY_FILE by themselves. Sites restart with their new file or invitation.
     """
     folder, users = folder_and_users()
-    with renewing_notices(operator_settings(), sites or folder.sites()):
-        members = folder.rotate(sites)
-        users.update(folder.sites())
+    members = folder.rotate(sites)
+    users.update(folder.sites())
     for member in members:
         click.echo(f"{describe(member)}: {folder.file_of(member)}")
     echo(advise("When the workers use these files, run `{}`.", Command("keys retire", *sites)))
@@ -56,17 +54,15 @@ def rotate(sites: tuple[str, ...]) -> None:
 def retire(sites: tuple[str, ...]) -> None:
     """Accept only the newest keys and passwords of SITES, or of everyone.
 
-    Sites reconnect. If you name SITES, their waiting tasks and answers are deleted from Redis too. Only a notice
-    that a run has singled a site out stays.
+    Sites reconnect. If you name SITES, their waiting tasks and answers are deleted from Redis too.
     """
     folder, users = folder_and_users()
-    with renewing_notices(operator_settings(), sites):
-        members = folder.retire(users.now_ms(), sites)
-        users.update(folder.sites())
-        for site in sites or folder.sites():
-            users.disconnect(site)
-        for site in sites:
-            users.clear(site)
+    members = folder.retire(users.now_ms(), sites)
+    users.update(folder.sites())
+    for site in sites or folder.sites():
+        users.disconnect(site)
+    for site in sites:
+        users.clear(site)
     echo(f"retired the old keys of {', '.join(map(describe, members))}" if members else "there are no old keys")
 
 

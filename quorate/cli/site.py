@@ -14,21 +14,17 @@ from quorate.cli.site_removal import OpenRun, stored_runs, submitted_runs
 from quorate.infra.access.keyring import Role
 from quorate.infra.access.permissions import acl_line, user_name
 from quorate.infra.network.redis_urls import database, redis_url, sentinels_of, without_login
-from quorate.infra.queues.celery_notices import renewing_notices
-from quorate.infra.runtime import connect_blobs
 from quorate.infra.sites._classes import announced_terms
 from quorate.infra.sites.address import public_address
 from quorate.infra.sites.invitation import join_command
 from quorate.infra.sites.status import site_statuses
 from quorate.infra.state_store.redis_sentinel import primary_of
-from quorate.infra.terminal.formatting import echo, one_line, print_lines, print_warning, stdout, table
+from quorate.infra.terminal.formatting import echo, one_line, print_lines, stdout, table
 from quorate.orchestrator.monitoring.actions import actions
 from quorate.orchestrator.service.spool import Spool
-from quorate.orchestrator.storage import sum_members
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.advice import Command, Flag, advise
-from quorate.schemas.errors import BlobError, ConfigError, SettingsError, StoreError
-from quorate.schemas.exposure import ADDING, REMOVING
+from quorate.schemas.errors import ConfigError, SettingsError, StoreError
 from quorate.schemas.site_terms import remarks
 from quorate.status import site_rows
 
@@ -49,9 +45,8 @@ def invite(name: str, key_holder: bool) -> None:
     folder, users = folder_and_users()
     known = folder.sites().get(name)
     role: Role = "key-holder" if key_holder else (known and known.invited_as) or "site"
-    with renewing_notices(settings, [name]):
-        folder.invite(name, role, settings.bus, settings.state)
-        users.update(folder.sites())
+    folder.invite(name, role, settings.bus, settings.state)
+    users.update(folder.sites())
     click.echo(f"wrote {folder.invitation_of(name)}\nGive it to the owner of {name} and to nobody else. They run:")
     echo(f"  {join_command(name, role)}")
     if len(folder.sites()[name].generations) > 1:
@@ -59,8 +54,6 @@ def invite(name: str, key_holder: bool) -> None:
         echo("  " + Command("keys retire", name))
     if role == "key-holder" and any(terms.is_enrolled for terms in announced_terms(settings, folder.sites()).values()):
         click.echo("If it joins in a new folder, it has a new key. It must then enrol every site again.")
-    if role == "site" and not known:
-        _warn_after_runs(ADDING)
 
 
 @site.command()
@@ -80,7 +73,6 @@ def add(name: str, redis: str | None) -> None:
     echo(f"  . ./{name}.env && " + Command("worker", Flag("site", name), Flag("data", "site.yaml")))
     if public and public.ca and not redis:
         click.echo(f"They also need {folder.path / 'gateway/ca.pem'} in QUORATE_CA_FILE.")
-    _warn_after_runs(ADDING)
 
 
 @site.command()
@@ -108,7 +100,6 @@ def remove(name: str) -> None:
             _print_runs(name, submitted, is_key_holder=True)
         return
     _print_runs(name, submitted, is_key_holder=False)
-    _warn_after_runs(REMOVING.format(site=name))
 
 
 def _print_runs(site: str, submitted: list[OpenRun], *, is_key_holder: bool) -> None:
@@ -117,14 +108,6 @@ def _print_runs(site: str, submitted: list[OpenRun], *, is_key_holder: bool) -> 
     for name, run in sorted(runs.items()):
         if line := run.after_removal(site, is_key_holder=is_key_holder):
             echo(f"{line}: " + Command("watch" if run in submitted else "report", name))
-
-
-def _warn_after_runs(warning: str) -> None:
-    """Print it unless the store shows that there has been no masked run."""
-    with suppress(BlobError, SettingsError):
-        if not any(record.is_masked for record in sum_members.read_all(connect_blobs(operator_settings()))):
-            return
-    print_warning(warning)
 
 
 @site.command("list")

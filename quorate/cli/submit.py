@@ -4,7 +4,6 @@ from pathlib import Path
 
 import click
 
-from quorate.api.agreeing import check_agreement, stored_sums
 from quorate.api.starting_message import starting
 from quorate.api.submitting import KEEPS_LABELS, HandedOver, hand_over, running_service
 from quorate.cli.options import EXPERIMENT, RUN_NAME, SET
@@ -24,14 +23,7 @@ from quorate.schemas.errors import ConfigError
 @RUN_NAME
 @click.option("--resume", metavar="RUN", help="Let the service continue a stored run, without its file.")
 @SET
-@click.option("--agree", metavar="SITE", multiple=True, help="Do not pause if the run singles out this site.")
-def submit(
-    experiment: Path | None,
-    name: str | None,
-    resume: str | None,
-    overrides: tuple[str, ...],
-    agree: tuple[str, ...] = (),
-) -> None:
+def submit(experiment: Path | None, name: str | None, resume: str | None, overrides: tuple[str, ...]) -> None:
     """Hand an EXPERIMENT to the service of this folder, and print the name of its run.
 
     While that run is unfinished, the same command continues it, also with more sites, more versions or a longer
@@ -42,10 +34,10 @@ def submit(
     spool = Spool()
     running_service(spool)
     if experiment is None:
-        handed = _resume(spool.job(resume or ""), agree)
+        handed = _resume(spool.job(resume or ""))
         print_note(KEEPS_LABELS)
     else:
-        handed = _submit(spool, experiment, name, overrides, agree)
+        handed = _submit(spool, experiment, name, overrides)
     run = handed.job.name
     console = stderr()
     click.echo(run)
@@ -53,24 +45,18 @@ def submit(
     print_steps([Step("follow it", Command("watch", run))], console)
 
 
-def _resume(job: Job, agree: tuple[str, ...]) -> HandedOver:
-    if agree:
-        check_agreement(agree, job.sites() if job.exists() else (), stored_sums())
+def _resume(job: Job) -> HandedOver:
     if job.is_open():
-        job.agree(agree)
         return HandedOver(job, "was submitted before")
     if not job.exists() and job.name not in RunCatalog(settings.read()).names():
         raise ConfigError(f"there is no run {job.name!r}", hint=Command("runs") + " lists them")
     job.submit(Submission(need=job.submission().need if job.exists() else None), is_first=not job.exists())
-    job.agree(agree)
     return HandedOver(job, "is submitted")
 
 
-def _submit(
-    spool: Spool, file: Path, name: str | None, overrides: tuple[str, ...], agree: tuple[str, ...]
-) -> HandedOver:
+def _submit(spool: Spool, file: Path, name: str | None, overrides: tuple[str, ...]) -> HandedOver:
     with starting(file, overrides), loading_torch():
         from quorate.orchestrator.experiment.loader import resolve_file  # noqa: PLC0415
 
     logs.setup("error")
-    return hand_over(spool, running_service(spool), resolve_file(file, overrides), name, agree)
+    return hand_over(spool, running_service(spool), resolve_file(file, overrides), name)

@@ -22,7 +22,6 @@ from quorate.orchestrator.outcome import (
 from quorate.orchestrator.outcome._sentences import Answer, Detail
 from quorate.reports import _doubt, _labels, _tables, retrieval, visitors
 from quorate.reports._tables import Rows
-from quorate.schemas import exposure
 from quorate.schemas.from_events.measure import measure_of
 from quorate.schemas.report import Report
 from quorate.schemas.scores._doubt import Reliability
@@ -66,7 +65,6 @@ CROSS_VALIDATION = (
     "five, so it tends to be a little more accurate than these figures. Held-out owners test the delivered model."
 )
 
-EXPOSED = "This lists only what comparing sums shows. The updates and scores of any site can reveal more."
 
 SCORED_WITH = {
     "variants": "each owner was scored with its own variant, so no single model has this score",
@@ -79,7 +77,6 @@ def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     together = map(Detail, overall.sentences(report.overall, report.accuracy.mean))
     too_long = [Answer(retrieval.too_long(report.long_captions))] if report.long_captions else []
     made = (
-        _exposed(report),
         Section("early", "An early model", [str(report.early)] if report.early else []),
         _review(report),
         Section("overall", "All test images together", list(together)),
@@ -119,14 +116,6 @@ def warnings(report: Report, most: int) -> Iterator[str]:
     yield from (f"warning: {warning}" for warning in report.warnings[:most])
     if len(report.warnings) > most:
         yield f"report.json has all {len(report.warnings)} warnings"
-
-
-def _exposed(report: Report) -> Section:
-    """The short report has the new exposures, and one line for all earlier ones."""
-    earlier = [Detail(f"from earlier runs: {found}") for found in report.exposures if found.is_earlier]
-    summary = [Answer(said) for said in (report.new_images, exposure.about_earlier_runs(report.exposures)) if said]
-    sentences = [*exposure.warnings(report.exposures), *summary, *earlier]
-    return Section("exposed", "Whom the masked sums single out", sentences, note=EXPOSED)
 
 
 def _review(report: Report) -> Section:

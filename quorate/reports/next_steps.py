@@ -17,7 +17,6 @@ from quorate.orchestrator.storage.run_folder import ADAPTER, REPORT, stored_repo
 from quorate.reports.screen import Step
 from quorate.schemas.advice import Command, Flag, Wording, advise
 from quorate.schemas.errors import CodecError, ConfigError
-from quorate.schemas.exposure import FEW
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.report import Report
@@ -92,9 +91,7 @@ def _with_missing_sites(report: Report, stored: Path, experiment: Mapping[str, A
     sites = sorted({a.site for a in report.missing if a.site and a.never_counted and not a.refused})
     if sites and is_file(stored):
         purpose = f"when {listed(sites, 1)} {'are' if sites[1:] else 'is'} back"
-        exposes = experiment.get("secure_aggregation") and len(sites) <= FEW
-        cost = f" (comparing both runs exposes {listed(sites)})" if exposes else ""
-        cost = " (spends the privacy budget again)" if report.privacy else cost
+        cost = " (spends the privacy budget again)" if report.privacy else ""
         start = "submit" if is_dir(_SUBMITTED / report.run) else "run"
         yield Step(purpose + cost, Command(start, stored))
 

@@ -22,14 +22,13 @@ from quorate.reports import _sections, retrieval
 from quorate.reports._tables import COLUMNS, WITHIN_OWNERS
 from quorate.reports.next_steps import has_untrained_shared
 from quorate.reports.screen import HEIGHT, Step, screen
-from quorate.schemas import exposure
 from quorate.schemas.advice import Command, Flag, advise
-from quorate.schemas.events import StartedEvent, exposures_in
+from quorate.schemas.events import StartedEvent
 from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.measure import Measure, measure_of, owner_scores
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.method_profile import profile_of
-from quorate.schemas.migrations.causes import about_coarse_numbers
+from quorate.schemas.migrations import exposures as stored_exposures
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Accuracies, Report
 from quorate.schemas.run_records import Event
@@ -42,8 +41,8 @@ from quorate.schemas.waiting import WaitingEvent
 _UNCLEAR = "unclear"
 _LONGEST_LIST = 80
 """Characters of a list of owners with their accuracies. Of a longer one, only the lowest and the highest are named."""
-_MOST_EXPOSURES = 5
-"""So many refusals and exposures are shown beside the first other worry, even if they do not fit the screen."""
+_MOST_GRAVE = 5
+"""So many of the gravest worries are shown beside the first other worry, even if they do not fit the screen."""
 _NO_AUC = "The AUC needs scores per class, which evaluate.per_class or the sites' policies withhold."
 
 
@@ -55,8 +54,7 @@ def lines(report: Report, steps: Sequence[Step], width: int, facts: Sequence[str
     joining = [*_questions(report, method), *(line for text in _legend(report) for line in wrapped(text, width, "  "))]
     doubts = worries(report)
     more = Command("report", report.run, Flag("verbose"))
-    grave = len(report.refusals) + len(exposure.warnings(report.exposures))
-    kept = min(grave, _MOST_EXPOSURES) + len(about_coarse_numbers(report.warnings)) + 1
+    kept = min(len(_gravest(report)), _MOST_GRAVE) + 1
     whole = screen([head, joining], doubts, steps, width, more, kept=kept)
     if len(whole) > HEIGHT and (report.retrieval or any(_over_all_images(report))):  # they replace the second step
         return screen([head, joining], doubts, steps[:1], width, more, kept=kept)
@@ -178,7 +176,7 @@ def so_far(
         said += [f"{run.waiting.way_out}."] if run.waiting.way_out else []
     if run.waiting and run.waiting.meanwhile:
         said.append(_sentence(run.waiting.meanwhile))
-    said += [f"Watch out: {sentence}." for sentence in exposure.warnings(exposures_in(events))]
+    said += [f"Watch out: {sentence}." for sentence in stored_exposures.grave(stored_exposures.in_journal(events))]
     return said + ([f"Its last event was {ago(run.last)}."] if run.last else [])
 
 
@@ -193,14 +191,19 @@ def waiting_for(waiting: WaitingEvent) -> str:
     return f"{'paused: ' if waiting.paused else ''}waiting for {who}{waiting.limit}{waiting.because}"
 
 
+def _gravest(report: Report) -> list[str]:
+    """Refusals, and what the sums of a stored run have revealed."""
+    return [*absences.refusals(report.refusals), *stored_exposures.grave(report.warnings)]
+
+
 def worries(report: Report) -> list[str]:
-    """What may be wrong: refusals and exposures, then the scores, then the run, which often explains the rest."""
+    """What may be wrong: the gravest things, then the scores, then the run, which often explains the rest."""
     said = {
         section.key: [s for s in section.sentences if not isinstance(s, Answer | Detail)]
         for section in _sections.sections(report)
     }
-    keys = ("exposed", "early", "review", "missing", "trust", "untested", "private")
-    gravest = [*absences.refusals(report.refusals), *about_coarse_numbers(report.warnings)]
+    keys = ("early", "review", "missing", "trust", "untested", "private")
+    gravest = _gravest(report)
     first = [*gravest, *(sentence for key in keys for sentence in said.pop(key, []))]
     first += (warning for warning in report.warnings if warning not in gravest)
     if skipped := sum(report.skipped.values()):

@@ -4,7 +4,7 @@ They return anything else as it is: today's records, and damaged ones, which the
 """
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from quorate.schemas.causes import Cause, Reason, Stop
@@ -66,7 +66,6 @@ _OF_IGNORED: dict[str, str] = {
 }
 
 _OF_WARNINGS: dict[str, str] = {Cause.UNHEARD: "no update of .*"}
-_COARSE_NUMBERS = "the last bits of its masked sums can show the coordinator each owner's mean feature"
 
 _OF_EVENTS = {
     "stopped": _STOPS,
@@ -125,11 +124,6 @@ def _warned(absence: Any) -> Any:
     return absence
 
 
-def about_coarse_numbers(warnings: Iterable[str]) -> list[str]:
-    """Return the warnings of a stored run that its workers have weakened the masks. No new run has one."""
-    return [warning for warning in warnings if _COARSE_NUMBERS in warning]
-
-
 def facts(event: str, stored: dict[str, Any]) -> Any:
     """Return the facts of an event of the journal."""
     if event == "finished":
@@ -140,7 +134,7 @@ def facts(event: str, stored: dict[str, Any]) -> Any:
     if event == "rejected":  # its reason has always been a code
         return {**stored, "cause": words}
     if event == "paused":
-        return {**stored, "cause": (Cause.OBJECTION if "unagreed" in stored else Cause.ABSENT_SITES).value}
+        return {**stored, "cause": "objection" if "unagreed" in stored else Cause.ABSENT_SITES.value}
     return _with_code(stored, "cause", _OF_EVENTS.get(event, {}), words)
 
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 
-from quorate.schemas.exposure import FEW
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.migrations import behaviours
 from quorate.schemas.names import first_names, reading
@@ -23,7 +22,7 @@ def warnings(evaluations: Evaluations) -> Iterator[str]:
     tests = evaluations.tests.values()
     trained = set[str]().union(*map(_trained, tests))
     spread = [_trained(test) - set(map(reading, (test.gaps or Gaps()).one_fold)) for test in tests]
-    rare = {key for key in trained if sites_per_test * sum(key in keys for keys in spread) <= FEW}
+    rare = {key for key in trained if sites_per_test * sum(key in keys for keys in spread) < 3}
     if names := [name for name in evaluations.classes if reading(name) in rare]:
         yield (
             f"this run keeps its folds, but a new one would have none: fewer than three {noun} have images of "

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 SECOND_SUM = "a second masked sum of the owners' constants"
 REPEATED_CONSTANTS = "masked updates that repeat the owners' constants"
 SPLIT_SUMS = "masked sums of split numbers"
+MASKED_FOLDS = "masked sums of folds"
 
 
 def policy(values: Any) -> Any:
@@ -33,4 +34,7 @@ def deleted_behaviour(
         return SECOND_SUM
     if has_constants and not setting.constants_once:
         return REPEATED_CONSTANTS
-    return SPLIT_SUMS if has_wide_numbers and server.get(WIDTH) != 64 else ""
+    if has_wide_numbers and server.get(WIDTH) != 64:
+        return SPLIT_SUMS
+    splits = (split for site in commit.descriptions for split in site.clients.values())
+    return MASKED_FOLDS if any(split.cross_validated for split in splits) else ""

@@ -5,12 +5,11 @@ import json
 import pytest
 
 from quorate.orchestrator.privacy.key_holder import KeyHolder
-from quorate.orchestrator.storage import kept_versions, sum_members
+from quorate.orchestrator.storage import kept_versions
 from quorate.reports.timeline import TimelineBuilder
 from quorate.schemas.causes import Stop
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.errors import CannotResume
-from quorate.schemas.exposure import Exposure
 from quorate.schemas.migrations import sums
 from quorate.schemas.privacy import SPLIT_NUMBERS
 from quorate.workers.governance.kept_results import KeptResults
@@ -44,7 +43,7 @@ def test_a_masked_run_has_its_report_its_audit_and_its_model(name, tmp_path, mon
     assert_answers(run, run.expected["top"])
 
 
-@pytest.mark.parametrize("name", ["fedavg-short-task", "logistic-rare-class"])
+@pytest.mark.parametrize("name", ["fedavg-short-task"])
 def test_a_masked_run_ends_as_in_its_release(name, tmp_path, monkeypatch):
     run = open_masked_run(name, tmp_path, monkeypatch)
     report, expected = run.resume().report, run.expected["resumed"]
@@ -100,22 +99,17 @@ def test_a_run_whose_current_version_is_untrained_stops_and_keeps_what_it_has(na
     assert_answers(run, run.expected["top"])
 
 
-def test_a_resumed_run_names_the_site_that_an_earlier_sum_has_lacked(tmp_path, monkeypatch):
-    report = open_masked_run("logistic-slow-site", tmp_path, monkeypatch).resume().report
-    assert report.exposures[0] == Exposure(case="projection", sites=("south",))
-
-
 @pytest.mark.parametrize("name", RUNS_OF_0_38)
-def test_a_run_with_a_rare_class_keeps_its_folds_for_more_versions_and_warns_of_them(name, tmp_path, monkeypatch):
+def test_a_run_with_masked_folds_gets_no_more_versions_and_warns_of_them(name, tmp_path, monkeypatch, no_more_sums):
     run = open_masked_run(name, tmp_path, monkeypatch)
-    (before,) = sum_members.read_all(run.sites.runtime().blobs)
     run.values["rounds"]["versions"] = 6
-    report = run.resume().report
-    assert (report.status, report.version, report.cross_validated) == ("finished", 6, tuple(run.values["sites"]))
-    (warning,) = (warning for warning in report.warnings if "fold" in warning)
+    report = (outcome := run.resume()).report
+    assert (report.status, report.version) == ("finished", run.expected["version"])
+    assert report.cross_validated == tuple(run.values["sites"])
+    assert_ended_for(outcome, sums.MASKED_FOLDS)
+    (warning,) = (warning for warning in report.warnings if "in every fold" in warning)
     assert "green" in warning and "blue" not in warning
-    (after,) = sum_members.read_all(run.sites.runtime().blobs)
-    assert (after.began, after.sums) == (before.began, (report.cross_validated,))
+    assert_answers(run, run.expected["top"])
 
 
 def test_the_report_of_a_finished_run_names_the_class_that_its_folds_isolate(tmp_path, monkeypatch):

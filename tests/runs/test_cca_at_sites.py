@@ -1,6 +1,5 @@
 """`cca` at sites, in virtual time: slow and dead sites, masks, policies, and what `init` chooses for captions."""
 
-import shutil
 from math import inf
 from pathlib import Path
 from statistics import fmean
@@ -139,23 +138,6 @@ def test_no_file_of_a_model_that_stays_zero_shot_has_learned_anything(table, tmp
     result.export("exported")
     files = [*Path("runs").glob("*/*.safetensors"), Path("exported/adapter.safetensors")]
     assert len(files) > 1 and not any(tensor.any() for file in files for tensor in load_file(file).values())
-
-
-@slow
-@pytest.mark.parametrize("has_validation", [True, False])
-def test_another_validation_image_in_the_masked_sum_of_a_second_run_is_named(sites, table, has_validation):
-    """Without validation images, the order of the files says which training images take their place."""
-    own, rows = table.with_stem(f"north {has_validation}"), table.with_stem("north").read_text()
-    rows = rows if has_validation else rows.replace(",val", ",train")
-    sites.settings["north"]["data"]["params"]["file"] = str(own)
-    sites.agreed = ("north",)  # or else the last run would pause
-    own.write_text(rows)
-    for name in ("first", "same"):
-        assert not sites.run(joint(secure_aggregation=True), name=name).report.exposures
-    shutil.copy(table.with_name("80.png"), table.with_name("renamed.png"))
-    own.write_text(rows.replace(",test", ",val", 1) if has_validation else rows.replace("\n80.png", "\nrenamed.png"))
-    second = sites.run(joint(secure_aggregation=True), name="second").report
-    assert [(found.case, found.sites) for found in second.exposures] == [("images", ("north",))]
 
 
 @slow

@@ -10,7 +10,6 @@ from PIL import Image
 import quorate
 from quorate.data.splitting.run_split import SiteRecords
 from quorate.infra.formats.yaml_files import Document
-from quorate.orchestrator.experiment.fold_rules import against_folds
 from quorate.orchestrator.experiment.loader import parse_experiment, plan
 from quorate.orchestrator.storage.model_lookup import Wanted, in_store
 from quorate.schemas.errors import ConfigError
@@ -22,7 +21,7 @@ from tests.support.objectives import command
 from tests.support.policies import site_data
 from tests.support.site_federation import TOY, Federation, ledger_of
 from tests.support.small_runs import QUORUM, SLOW, small
-from tests.support.toys import experiment, paint, table
+from tests.support.toys import experiment, paint
 
 ALL_LABELS = {"method": {"name": "logistic"}, "use_all_labels": True}
 ROUNDS = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0, "staleness": {"name": "constant"}}
@@ -185,30 +184,6 @@ def test_a_site_whose_policy_forbids_folds_keeps_its_split(tmp_path, policy):
     assert outcome.report.best is None and outcome.best.number == 2  # six validation images choose no version
     weights = {json.loads(r.content["weight"]) for r in ledger_of(tmp_path / "north") if r.what == "update"}
     assert weights == {18}
-
-
-@pytest.mark.parametrize("has_two_patients", [False, pytest.param(True, marks=pytest.mark.slow)])
-def test_with_masks_an_empty_fold_at_one_site_makes_all_keep_their_split(tmp_path, monkeypatch, has_two_patients):
-    """Else the sums of that fold would be those of the other site alone."""
-    keys = {"policy": {"cross_validation": False}}
-    if has_two_patients:
-        listed = table(paint(tmp_path / "north/images", domains=("flat",)), group=lambda i: f"p{i % 2}")
-        keys = {"data": {"name": "csv", "params": {"file": str(listed), "columns": {"group": "group"}}}}
-    federation = Federation(tmp_path, **keys)
-    outcome = federation.run(evaluate={"alone": False}, secure_aggregation=True, **AT_SITES)
-    assert images_tested(outcome)["south"] == 6
-    assert any("north cannot fill all folds, and masks" in warning for warning in outcome.report.warnings)
-    assert not SiteRecords(tmp_path / "south/private").read("r").folds
-    monkeypatch.chdir(tmp_path / "south")
-    command("delete", "r", "--yes")
-    assert not list(Path("private/.splits").iterdir())
-
-
-@pytest.mark.parametrize(("classes", "is_too_large"), [(12, False), (13, True)])
-def test_masked_folds_of_many_classes_with_inner_blocks_are_too_large(classes, is_too_large):
-    asked = experiment(model={"inner_blocks": True}, secure_aggregation=True, **ALL_LABELS)
-    obstacle = against_folds(asked, [], classes)
-    assert ("more than 12 classes are too large" in obstacle) == is_too_large
 
 
 def test_a_policy_without_cross_validation_also_keeps_the_validation_images_out_of_a_private_run():

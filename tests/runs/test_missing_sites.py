@@ -11,7 +11,7 @@ import pytest
 import quorate
 from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.service.spool import Service, Spool, Submission
-from quorate.orchestrator.storage import agreements, run_folder
+from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports.html import data, page
 from quorate.reports.run_catalog import saved_timeline
@@ -98,8 +98,6 @@ def test_the_printed_command_adds_the_site_and_its_class(
     assert ("spends the privacy budget again" in shown("report r")) == ("privacy" in protection)
     monkeypatch.setattr(launcher, "_check_locally", lambda *_: None)
     monkeypatch.setattr(launcher, "_connect", lambda *_, **__: Federation(sites.root, sites.images).runtime())
-    if "secure_aggregation" in protection:  # the two runs single east out, so the new one would pause
-        agreements.add(sites.runtime().state, "r-2", ["east"])
     assert "east counted" not in shown(cure())
     again = quorate.load("r-2")
     assert again.details.ledger["east"].accepted == 3 and not again.details.missing

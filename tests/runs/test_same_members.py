@@ -11,7 +11,6 @@ from quorate.orchestrator.engine.modes.same_members import SameMembers
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
-from quorate.orchestrator.storage import keys, sum_members
 from quorate.workers.governance.kept_results import KeptResults
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR, NARROW, four, images, joint, sites
@@ -42,7 +41,7 @@ def members(outcome):
 def test_every_sum_of_logistic_waits_for_a_slow_site(sites):
     sites.seconds["south"] = 20.0
     outcome = sites.run(logistic())
-    assert members(outcome) == [ALL] * 3 and not outcome.report.exposures
+    assert members(outcome) == [ALL] * 3
     made = plan(logistic())
     assert "waits for the slowest" in about_slow_sites(made.experiment, made.method, made.aggregator, ())
 
@@ -139,7 +138,6 @@ def test_a_demand_makes_an_averaging_method_wait_for_a_dead_site(sites, demands)
     sites.troubles, sites.settings = [Trouble("south", "train", base=1)], {"east": DEMANDS} if demands else {}
     outcome = sites.run(averaging())
     assert members(outcome) == [ALL, *[ALL if demands else OTHERS] * 3]
-    assert bool(outcome.report.exposures) != demands
 
 
 @slow
@@ -153,14 +151,6 @@ def test_a_slow_site_still_gets_short_tasks(sites, monkeypatch):
 @pytest.mark.parametrize("kind", ["describe", "train"])
 def test_a_demand_makes_the_start_wait_for_everybody(sites, kind):
     sites.troubles, sites.settings = [Trouble("south", kind)], {"east": DEMANDS}
-    assert members(sites.run(averaging())) == [ALL] * 4
-
-
-@slow
-def test_a_later_run_waits_for_the_demanding_site_itself(sites):
-    sites.settings = {"south": DEMANDS}
-    sites.run(averaging(), name="first")
-    sites.troubles = [Trouble("south", "describe")]
     assert members(sites.run(averaging())) == [ALL] * 4
 
 
@@ -186,60 +176,15 @@ def test_the_site_sends_nothing_to_a_run_that_ignores_its_demand(sites, monkeypa
     assert members(sites.run(averaging())) == [OTHERS] * 4
 
 
-def test_a_demanding_newcomer_refuses_before_any_sum(sites):
-    sites.run(logistic(sites=sorted(OTHERS)), name="first")
-    sites.settings = {"south": DEMANDS}
-    outcome = sites.run(logistic())
-    assert outcome.report.status == "failed" and "run first" in outcome.report.reason
-    assert not members(outcome) and "south" not in {event.client for event in events(outcome.events, "accepted")}
-
-
-@slow
-@pytest.mark.parametrize(("noise_by", "expected"), [("server", []), ("clients", [ALL])])
-def test_a_demanding_newcomer_refuses_a_private_run_unless_the_sites_add_the_noise(sites, noise_by, expected):
-    private = {"privacy": {"epsilon": 3, "noise_by": noise_by}, "rounds": {"versions": 1}}
-    sites.run(averaging(sites=sorted(OTHERS), **private), name="first")
-    sites.settings = {"south": DEMANDS}
-    outcome = sites.run(averaging(**private))
-    assert members(outcome) == expected
-    if not expected:
-        assert "run first" in outcome.report.reason and "noise_by" in outcome.report.reason
-        assert "south" not in {event.client for event in events(outcome.events, "accepted")}
-
-
 @slow
 def test_a_demand_ends_the_sampling_of_a_private_run_and_keeps_its_budget(sites):
     sites.settings = {"south": DEMANDS}
     rounds = {"versions": 4, "in_flight": 3, "quorum": 3, "floor": 3}
     report = (outcome := sites.run(averaging(privacy={"epsilon": 3, "participations": 2}, rounds=rounds))).report
-    assert members(outcome) == [ALL] * 2 and report.status == "finished" and not report.exposures
+    assert members(outcome) == [ALL] * 2 and report.status == "finished"
     assert report.privacy.participations == 2 and report.privacy.epsilon <= 3
-
-
-@slow
-def test_a_private_run_waits_for_a_demanding_site_and_its_journal_revokes_no_demand(sites):
-    sites.settings = {"south": DEMANDS}
-    sites.run(averaging(rounds={"versions": 1}), name="first")
-    sites.troubles = [Trouble("south", "describe")]
-    assert members(sites.run(averaging(privacy={"epsilon": 3}, rounds={"versions": 1}))) == [ALL]
-    blobs = sites.runtime().blobs
-    blobs.delete(keys.members("r", sum_members.read_all(blobs)[-1].began))
-    assert sum_members.demanding_sites(sum_members.read_all(blobs)) == {"south"}
 
 
 def test_a_demanding_site_refuses_a_run_without_masks(sites):
     sites.settings = {"south": DEMANDS}
     assert members(sites.run(averaging(secure_aggregation=None))) == [OTHERS] * 4
-
-
-@slow
-@pytest.mark.parametrize(("masks", "verb"), [(None, "has"), (True, "had")])
-def test_a_run_stops_if_the_refusal_of_a_demanding_site_would_expose_it(sites, masks, verb):
-    """The unmasked run first pauses, because its updates hold constants."""
-    sites.settings = {"south": DEMANDS}
-    sites.run(averaging(), name="first")
-    sites.troubles = [Trouble("south", "describe", failure=REFUSES)]
-    outcome = sites.run(made := averaging(secure_aggregation=masks, pause_s=100))
-    assert f"south {verb} policy.same_members" in outcome.report.reason and not events(outcome.events, "asked")
-    sites.troubles, sites.settings = [Trouble("south", "describe", seconds=45.0)], {}
-    assert members(sites.run(made, reopen=True)) == [ALL] * 4

@@ -8,14 +8,11 @@ import pytest
 import yaml
 
 import quorate
-from quorate.api.exposure_forecast import Forecast
 from quorate.api.functions import read
-from quorate.orchestrator.experiment.loader import plan, read_experiment
+from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
 from quorate.use.scoring import at_sites
-from quorate.workers.execution.site import read_site
-from quorate.workers.governance.ledger import Ledger
 from tests.support.crashes import assert_survives_crashes
 from tests.support.findings import FINDINGS, LOGISTIC, Hospitals, draw, write_table
 from tests.support.site_federation import ledger_of
@@ -123,42 +120,12 @@ def test_masks_leave_out_a_label_that_too_few_sites_record(tmp_path):
     assert [c.name for c in outcome.report.classes] == list(TWO) and outcome.report.scores.auc > 0.99
     assert len(outcome.tensors["all"]["solver.candidates"]) == 2
     assert any("does not learn star" in warning for warning in outcome.report.warnings)
-    assert "labels" not in [exposure.kind for exposure in outcome.report.exposures]
-
-
-def test_a_policy_can_allow_such_a_label_and_masks_then_change_nothing(tmp_path):
-    hospitals = Hospitals(tmp_path, ONE_RECORDS_STARS, {"north": {"share_lone_labels": True}})
-    masked, plain = hospitals.run("masked", **MASKS), hospitals.run("plain", use_all_labels=False, **QUICK)
-    assert any("star in every fold" in warning for warning in masked.report.warnings)
-    assert (masked.tensors["all"]["weight"] - plain.tensors["all"]["weight"]).abs().max() < 1e-3
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("demands", [False, True])
-def test_a_label_singles_out_the_only_site_that_does_not_record_it(tmp_path, monkeypatch, demands):
-    monkeypatch.setenv("QUORATE_BLOBS", f"file:{tmp_path / 'blobs'}")
-    columns = dict.fromkeys(("east", "north", "west"), FINDINGS) | {"south": TWO}
-    hospitals = Hospitals(tmp_path, columns, {"south": {"same_members": demands}})
-    report = hospitals.run(**MASKS).report
-    if demands:
-        assert report.status == "failed" and "singles out south" in report.reason
-        return
-    (exposure,) = report.exposures
-    assert (exposure.kind, exposure.sites, exposure.classes) == ("labels", ("south",), ("star",))
-    assert exposure.case == "constants", "programs know only the released cases"
-    assert str(exposure) in [
-        record.exposure for record in Ledger(read_site(tmp_path / "south/site.yaml").private).records(print)
-    ]
-    forecast = Forecast.read(plan(hospitals.experiment(**MASKS)))
-    assert list(forecast.warnings(report.run)) == [str(exposure)]
-    (note,) = forecast.notes()
-    assert "south" in note and "earlier" in note and not list(forecast.warnings())
 
 
 def test_a_masked_run_without_any_label_fails_before_an_image_is_encoded(tmp_path):
     hospitals = Hospitals(tmp_path, {"north": ("boat",), "south": ("fish",), "west": ("star",)})
     report = hospitals.run(**MASKS).report
-    assert report.status == "failed" and "share_lone_labels" in report.reason and not report.encodes
+    assert report.status == "failed" and "rounds.floor" in report.reason and not report.encodes
 
 
 @pytest.mark.slow

@@ -21,7 +21,6 @@ from quorate.learning.standardised import OF_EMBEDDING
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.storage import agreements
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.messages import ClientResult, Manifest, TaskFailure, to_loop
 from quorate.schemas.run_records import Event
@@ -137,7 +136,6 @@ def test_a_masked_opening_round_outlasts_a_crash_and_sums_the_moments_once(
     model = {"backbone": {"name": "tests.support.toys:ToyBackbone"}, "standardise": True}
     opened = {"method": {"name": "pfedmac"}, "model": model, "secure_aggregation": True}
     made, runtime = plan(experiment(sites=SITES, rounds=ROUNDS, start_s=60, **opened)), connect(stack.settings)
-    agreements.add(runtime.state, "opened", SITES)  # a sum of only two sites exposes them
     with pytest.raises(KeyboardInterrupt):
         runs.execute(made, runtime, "opened", crash)
     outcome = runs.execute(made, runtime, "opened", ignore)

@@ -14,11 +14,8 @@ from quorate.infra.queues.bus import KEYS, queue
 from quorate.infra.runtime import connect
 from quorate.infra.settings import Settings
 from quorate.infra.state_store.redis_state import client
-from quorate.orchestrator.storage import keys as object_keys
 from quorate.orchestrator.storage.commits import Commits
-from quorate.orchestrator.storage.notices import send_notices
 from quorate.reports.site_runs import open_runs
-from quorate.schemas.exposure import Notice
 from quorate.schemas.withdrawals import MARKS, mark_id
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.run_states import RunNotice, ending_of
@@ -156,35 +153,3 @@ def test_a_waiting_task_leaves_its_queue_and_a_taken_one_is_marked_even_after_re
     ids = [mark_id("away", task.model_dump_json()) for task in (taken, waiting, wanted)]
     assert runtime.state.notes(MARKS, ids) == {ids[0]: "failed"}
     assert [":wanted:" in message for message in stack.redis.lrange(name, 0, -1)] == [False, True]
-
-
-def test_a_notice_outlasts_its_run_and_arrives_once_as_a_task_that_succeeds(stack: Stack) -> None:
-    stack.type("site", "add", "south")
-    data = {"params": {"root": str(paint(stack.folder / "gone", domains=("flat",)))}, "partition": "by_domain"}
-    stack.assert_finishes_at_once("gone", data=data)
-    last, said = Commits("gone", stack.runtime.blobs).last(), []
-
-    def leave_notice(sentence: str) -> None:
-        said.append(sentence)
-        for version in (last.version, last.version + 1):  # after a sum, and again by the loop that ends the run
-            commit = last.model_copy(update={"version": version})
-            send_notices(connect(stack.settings).bus, commit, {"south": Notice(exposures=(sentence,))})
-
-    leave_notice("before cancel")
-    stack.runtime.blobs.delete(object_keys.final("gone"))
-    stack.type("cancel", "gone")
-    leave_notice("before the sums are deleted")
-    stack.type("delete", "gone", "--keep-result", "--yes")
-    stack.type("delete", "gone", "--yes")
-    assert all(":beat:" in name for name in stack.redis.keys("*{gone}*")), "only heartbeats stay, for some seconds"
-    leave_notice("before a new run of that name")
-    stack.assert_finishes_at_once("gone", data=data)
-    leave_notice("before the run is deleted")
-    stack.type("delete", "gone", "--yes")
-    assert stack.runtime.bus.backlog("south") == len(said)
-
-    site = start_site("south", stack.folder, exported(stack.up / "sites/south.env") | without_forks(stack.folder))
-    stack.cleanup.callback(site.stop)
-    wait_for(lambda: site.log.read_text().count("succeeded") == len(said), site, HANGS_S)
-    assert [line.exposure for line in Ledger(stack.folder / "south/private").records(print) if line.exposure] == said
-    assert "TaskFailed" not in site.log.read_text()

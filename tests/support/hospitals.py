@@ -17,7 +17,6 @@ from quorate.infra.state_store.state import FileState, claim_name
 from quorate.infra.state_store.stream import START, Entry, FileStream
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import agreements
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.experiment import Data, Experiment
@@ -69,7 +68,7 @@ class Federation:
     """What outlives a loop. queues: tasks, and when their grants expire. done: tasks that workers have executed.
 
     seconds: how long each task takes at a slow site, whose worker holds its claim. busy_until: of its current task.
-    settings: more keys of each site's site.yaml. agreed: the sites that the operator lets every run single out.
+    settings: more keys of each site's site.yaml.
     """
 
     root: Path
@@ -83,7 +82,6 @@ class Federation:
     partition: dict[str, Any] | None = None
     plugins: tuple[str, ...] = ()
     settings: dict[str, dict[str, Any]] = field(default_factory=dict)
-    agreed: tuple[str, ...] = ()
 
     def run(
         self,
@@ -95,9 +93,7 @@ class Federation:
         name: str = "r",
     ) -> Outcome:
         """Start or continue a run, and audit it."""
-        runtime = self.runtime(fuse)
-        agreements.add(runtime.state, name, self.agreed)
-        outcome = runs.execute(plan(experiment), runtime, name, watch, reopen=reopen)
+        outcome = runs.execute(plan(experiment), self.runtime(fuse), name, watch, reopen=reopen)
         whole(Commits(name, FileBlobs(self.root / "blobs")))
         return outcome
 

@@ -20,6 +20,5 @@ These words have one meaning each:
     required     a task for which a round stays open beyond its deadline, for any reason
     awaited      a client that a mode requires while it is live; `Demand` also explains `needed` and `members`
     pause        the run cannot make its next version, or get its last scores, without an absent site
-    objection    a mode forbids version 1 as things stand, so the run pauses for sites or for an operator
     hold         the run could end, but an expected site may still improve the model
 """

@@ -80,7 +80,6 @@ class WaitCause(Enum):
     UPDATES = auto()  # for the quorum, or during the grace period
     REQUIRED_OWNERS = auto()  # `stragglers.required_owners` says who they are, and why
     PAUSE = auto()  # absent sites, without which the run cannot go on
-    OBJECTION = auto()  # of a mode, which a site's answer or an operator's agreement may end
     JOINING_SITE = auto()  # the others do not reach the floor
     ABSENT_MEMBER = auto()  # of a simulation
     FREE_SLOT = auto()  # other groups hold all of them

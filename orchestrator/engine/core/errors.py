@@ -2,13 +2,10 @@
 
 from collections import Counter
 from collections.abc import Collection
-from math import inf
 
 from quorate.infra.terminal.formatting import listed
-from quorate.orchestrator.engine.core import owners, pauses
-from quorate.orchestrator.engine.core.mode import Objection
+from quorate.orchestrator.engine.core import owners
 from quorate.orchestrator.engine.core.state import RunState
-from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.causes import Cause
 from quorate.schemas.errors import CannotResume, QuorumError
 from quorate.schemas.run_records import LedgerEntry
@@ -33,14 +30,11 @@ def too_few_updates(state: RunState, group: str) -> QuorumError:
     few = " of too few owners" if progress.clients_needed and progress.accepted >= spec.floor else ""
     cause, reason = _commonest_reason(state, ledger)
     hint = "lower rounds.floor, raise rounds.deadline_s, or see in the ledger which owners are lost"
-    needed = max(spec.floor, state.rules.least) if state.rules.experiment.is_protected else spec.floor
-    if needed > spec.floor:
-        hint = "start the absent sites; a new run with use_all_labels: false needs fewer owners"
-    if error := _blocked_by_mode(state, group, needed, _clause(reason)):
+    if error := _blocked_by_mode(state, group, spec.floor, _clause(reason)):
         return error
     return QuorumError(
         f"version {state.version + 1} of run {state.rules.run} got {progress.accepted} updates{few}, at least "
-        f"{needed} are needed, and asking {spec.retries} times more did not help; "
+        f"{spec.floor} are needed, and asking {spec.retries} times more did not help; "
         f"asked so far: {', '.join(asked[:NAMED]) or 'nobody, because none was present'}{more}{_clause(reason)}",
         hint="" if cause in _OWN_CURE else hint,
     )
@@ -75,18 +69,6 @@ def lacking_member(state: RunState, cause: str) -> QuorumError:
     names = " and ".join(mode.name for mode in state.rules.modes if mode.demand(state).members)
     rule = state.rules.policy.explain(reason) if reason else f"the mode {names} needs certain owners in every version"
     return QuorumError(f"{rule}, but {cause}", hint=_last_model(state))
-
-
-def objected_to(state: RunState, objection: Objection) -> QuorumError:
-    """Return the error for a run that has paused in vain before its first version."""
-    run = state.rules.run
-    lacking = pauses.with_excuses(state, objection.awaited, state.refusals(), -inf)
-    without = f" without {listed(lacking, NAMED)}" if lacking else ""
-    message = f"the run has made no sum{without}, because {objection.because}"
-    if not objection.unagreed:
-        return QuorumError(message, hint="no agreement overrides that; ask the owner")
-    command = Command("submit", Flag("resume", run), Flag("agree", sorted(objection.unagreed)))
-    return QuorumError(message, hint=advise("to accept that, type {}", command.quoted))
 
 
 def refused_by_too_many(state: RunState, willing: int, floor: int) -> QuorumError:

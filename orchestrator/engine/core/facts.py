@@ -15,10 +15,8 @@ from quorate.schemas.decisions import Closed
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef, ClientResult, Description, Manifest, Rejected, TaskFailure
 from quorate.schemas.run_records import Accepted, Commit, OpenTask, Refining, Restart
-from quorate.schemas.run_sums import RunSums
 
 if TYPE_CHECKING:
-    from quorate.orchestrator.engine.core.mode import Objection
     from quorate.orchestrator.engine.core.rules import Rules
     from quorate.orchestrator.engine.core.start import Stage
 
@@ -193,29 +191,6 @@ class Hung(Fact):
     """Of the sites that owe an answer, those whose workers say that a task hangs."""
 
     sites: Collection[str]
-
-
-@dataclass(frozen=True)
-class SumsRead(Fact):
-    """The records of the sums of all other runs, oldest first."""
-
-    records: tuple[RunSums, ...]
-
-
-@dataclass(frozen=True)
-class AgreementsRead(Fact):
-    """The sites that an operator has allowed the run to single out."""
-
-    sites: frozenset[str]
-    at: float
-
-
-@dataclass(frozen=True)
-class Objected(Fact):
-    """A mode objects to version 1; None if none does any longer."""
-
-    objection: Objection | None
-    at: float
 
 
 @dataclass(frozen=True)
@@ -423,14 +398,6 @@ class StageAnswered(Fact):
     at: float
     description: Description | str | None = None
     drops_out: bool = False
-
-
-@dataclass(frozen=True)
-class AskedAgain(Fact):
-    """A site gets a task of the start once more at this time, although it has answered or failed."""
-
-    task: OpenTask
-    due: float
 
 
 @dataclass(frozen=True)

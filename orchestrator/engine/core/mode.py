@@ -13,7 +13,6 @@ if TYPE_CHECKING:
     from quorate.orchestrator.engine.core.start import Outlook
     from quorate.orchestrator.engine.core.state import RunState
     from quorate.schemas.messages import Description
-    from quorate.schemas.run_records import OpenTask
 
 
 @dataclass(frozen=True)
@@ -39,24 +38,6 @@ class Demand:
 
 
 NO_DEMAND = Demand()
-
-
-@dataclass(frozen=True)
-class Objection:
-    """Why a run must not make version 1 as things stand. It pauses, and fails after `pause_s`.
-
-    words: what would happen if it went on. awaited: the sites whose answers may end the objection.
-    unagreed: the sites for which `quorate agree` would end it; none if no agreement can.
-    """
-
-    words: str
-    awaited: frozenset[str] = frozenset()
-    unagreed: frozenset[str] = frozenset()
-
-    @property
-    def because(self) -> str:
-        """The words as they follow "because"."""
-        return f"if the run goes on, {self.words}"
 
 
 class Mode:
@@ -120,14 +101,6 @@ class Mode:
         return None
 
     # --- at any time
-
-    def objection(self, state: RunState) -> Objection | None:
-        """Return why the run must not go on. The core asks once the sites have described their data, and in round 1."""
-        return None
-
-    def asks_again(self, state: RunState, task: OpenTask) -> bool:
-        """Whether a refusal of this task only postpones it, as if the site's owner had not decided yet."""
-        return False
 
     def after(self, state: RunState, action: Action) -> Actions:
         """Return what follows from a fact or a decision. This runs in a replay too, so return no decision.

@@ -54,7 +54,6 @@ class Start:
     answers: dict[str, Manifest | str] = field(default_factory=dict)  # by task; or why its worker cannot do it
     read: dict[str, Description | str] = field(default_factory=dict)  # by task: what the answer to `describe` says
     given_up: dict[str, str] = field(default_factory=dict)  # by task: why its last attempt has failed
-    attempts: dict[str, int] = field(default_factory=dict)  # by task: the one that its answer is of
     outlook: Outlook = Outlook()
     began: float = 0.0
     end: float = inf  # of the wait for sites that have not begun

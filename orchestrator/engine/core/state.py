@@ -34,10 +34,8 @@ from quorate.schemas.run_records import (
     Validation,
     home,
 )
-from quorate.schemas.run_sums import RunSums
 
 if TYPE_CHECKING:
-    from quorate.orchestrator.engine.core.mode import Objection
     from quorate.orchestrator.engine.core.start import Start
 
 ATTEMPTS = 3
@@ -142,12 +140,6 @@ class RunState:
     has_newcomers: bool = False  # a site has just joined, and is asked in the open round
     invites_again: bool = field(default=False, compare=False)  # see `Loaded`
     resumed_at: float = field(default=-inf, compare=False)  # the time before it is not held against a late site
-
-    # What keeps the run from making version 1.
-    objection: Objection | None = field(default=None, compare=False)
-    objected_at: float = field(default=0.0, compare=False)
-    other_sums: tuple[RunSums, ...] = field(default=(), compare=False, repr=False)  # see `SumsRead`
-    agreed: frozenset[str] = field(default=frozenset(), compare=False)  # see `AgreementsRead`
 
     def __post_init__(self) -> None:
         self.open = TimerQueue(self.expires_at)

@@ -8,7 +8,7 @@ Instead it yields facts. The loop applies each before the effect goes on, so the
     publisher    sends a task through Celery
     admission    checks the updates in a manifest (`update_checks`)
     aggregation  merges them; with masks or privacy through `protected_rounds` and `running_sum`
-    versions     stores the result, and commits it; `sum_watch` records who is in each sum
+    versions     stores the result, and commits it
     refinement   lets a worker go on with a merged model
     delivery     hands out the last version as soon as it has its scores
 

@@ -11,8 +11,6 @@ from math import inf
 
 from quorate.infra.terminal.formatting import duration
 from quorate.orchestrator.engine.core import owners, pauses, site_status, start, stragglers
-from quorate.orchestrator.engine.core.decide import objections
-from quorate.orchestrator.engine.core.mode import Objection
 from quorate.orchestrator.engine.core.pauses import BUSY
 from quorate.orchestrator.engine.core.round_rule import deadline_at
 from quorate.orchestrator.engine.core.site_status import busy_sites
@@ -24,7 +22,7 @@ from quorate.schemas.activity import Activity
 from quorate.schemas.causes import Cause
 from quorate.schemas.events import held_versions
 from quorate.schemas.run_records import Event, OpenTask
-from quorate.schemas.waiting import COORDINATOR, KEY_HOLDER, Trouble, way_out, way_out_of_objection
+from quorate.schemas.waiting import KEY_HOLDER, Trouble, way_out
 
 NAMED = 8
 """Most clients that are named."""
@@ -49,9 +47,6 @@ USUAL_WORK = {
 def show_start(context: Context, now: float) -> None:
     """Announce for whom the start waits. The limit covers the wait, the pause, and one more wait."""
     state = context.state
-    if state.objection:
-        context.journal.announce(for_objection(state, state.objection, now))
-        return
     until = max(now, start.waits_until(state))
     pause_s = start.pause_s(state, until, start.sites_without_worker(state))
     if pause_s or state.paused_for(now):
@@ -113,9 +108,6 @@ def _why_not_begun(task: OpenTask) -> str:
 def show_rounds(context: Context, now: float, delivered: int | None) -> None:
     """Announce for whom the rounds wait. delivered: the latest version that was delivered."""
     state = context.state
-    if state.objection:
-        context.journal.announce(for_objection(state, state.objection, now))
-        return
     waiting = in_round(state, now, needed_until=pauses.needed_until(state, now), delivered=delivered)
     waiting = waiting or for_nobody(now, state.version)
     if context.plan.experiment.simulate:
@@ -270,18 +262,6 @@ def for_key_holder(run: str, now: float, version: int, left_s: float) -> Event:
 
 
 # --- at any time
-
-
-def for_objection(state: RunState, objection: Objection, now: float) -> Event | None:
-    """The pause before a sum that a mode objects to."""
-    refusals = start.described(state).refused if state.start else {}
-    who = pauses.with_excuses(state, objection.awaited, refusals, now) or ["an agreement"]
-    until = objections.ends_at(state)
-    waiting = _waiting(who, objection.awaited, now, state.version, until, paused=True, reasons=[objection.because])
-    command = way_out_of_objection(state.rules.run, objection.unagreed)
-    if objection.unagreed:
-        waiting.facts["troubles"] = {COORDINATOR: Trouble(kind="approval", reason=command).model_dump()}
-    return with_troubles(waiting, state, state.rules.run, command)
 
 
 def in_pause(state: RunState, now: float, until: float | None = None) -> Event | None:

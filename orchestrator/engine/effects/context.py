@@ -55,14 +55,14 @@ class Context:
         return replace(self, state=RunState(self.rules_for_start(), Phase.START, Start(), rounds=rounds))
 
     def rules_for_start(self) -> Rules:
-        """Return the rules of the present plan, which the sites' answers may have changed. Raises BlobError."""
+        """Return the rules of the present plan, which the sites' answers may have changed."""
         rules = rules_of(self.plan, self.run, self.simulator, is_instant=self.state.rules.is_instant)
-        return replace(rules, modes=load_modes(Setup(self.plan, self.runtime.blobs, is_starting=True)))
+        return replace(rules, modes=load_modes(Setup(self.plan)))
 
     def for_rounds(self, plan: Plan) -> Self:
         """Return a new context, whose state is ready to load a commit. Raises BlobError."""
         context = self.create(plan, self.runtime, self.commits, self.lease, self.journal)
-        modes = load_modes(Setup(plan, self.runtime.blobs, is_starting=False))
+        modes = load_modes(Setup(plan))
         rules = replace(context.state.rules, modes=modes, earlier_models=earlier_models(plan, self.commits))
         return replace(context, state=RunState(rules))
 

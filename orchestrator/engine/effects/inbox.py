@@ -46,7 +46,7 @@ class Inbox:
         if is_check_due := self.context.lease.renewal_due():
             yield from self._check_health()
             yield facts.HealthChecked(self.clock.now())
-        troubles = site_status.troubles(self.state), self.state.refusals(), self.state.objection
+        troubles = site_status.troubles(self.state), self.state.refusals()
         if is_check_due or troubles != self._shown_troubles:  # short rounds never get a check
             self._shown_troubles = troubles
             yield Show(self.clock.now())
@@ -137,8 +137,7 @@ class Inbox:
         """None if the worker says that the task cannot be done at all."""
         if failure.wire != WIRE:  # it was sent before this coordinator was upgraded
             return facts.Setback(task.task_id, Cause.OTHER_PROTOCOL.reason(failure.wire), at)
-        is_reconsidered = failure.refused and any(mode.asks_again(self.state, task) for mode in self.state.rules.modes)
-        if task.site and (failure.pending or is_reconsidered):
+        if task.site and failure.pending:
             return facts.Setback(task.task_id, failure.reason, at, is_pending=True)
         if has_outlived_keys(self.context.runtime.blobs, failure):
             return facts.Setback(task.task_id, Cause.KEYS_RENEWED.reason(), at)

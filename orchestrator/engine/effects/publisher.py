@@ -20,7 +20,6 @@ from quorate.schemas.base import digest
 from quorate.schemas.causes import Cause
 from quorate.schemas.errors import BusError
 from quorate.schemas.experiment import WEEK_S, Experiment
-from quorate.schemas.exposure import Notice
 from quorate.schemas.messages import (
     _OWN_MODEL,
     OWN,
@@ -89,13 +88,12 @@ class Publisher:
         protection: Protection | None = None,
         *,
         is_last: bool = False,
-        notice: Notice | None = None,
     ) -> bool:
         """Publish a task. Returns False if it may not have arrived: then send it again. Raises BlobError.
 
         is_last: the run has its last version.
         """
-        told = {"protection": protection if task.kind in ("train", "describe") else None, "notice": notice}
+        told = {"protection": protection if task.kind in ("train", "describe") else None}
         message = self.message(task, setting, model, is_last=is_last).model_copy(update=told)
         text = message.model_dump_json().encode()
         is_small = len(text) <= LARGEST

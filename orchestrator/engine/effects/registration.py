@@ -16,7 +16,7 @@ from quorate.orchestrator.engine.core.descriptions import objection
 from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.engine.effects.events import adapters, late_site_warnings, site_facts
 from quorate.orchestrator.engine.effects.versions import Versions
-from quorate.orchestrator.experiment.late_sites import against_late_site
+from quorate.orchestrator.experiment.label_rules import against_late_site
 from quorate.orchestrator.privacy.mechanism import tried_at_key_holder
 from quorate.orchestrator.storage import keys
 from quorate.schemas.decisions import Joined
@@ -79,7 +79,7 @@ class Registration:
         return (
             objection(late, state.descriptions, fingerprint=agreed.fingerprint, classes=classes)
             or next(filter(None, (mode.against_site(state, late) for mode in state.rules.modes)), "")
-            or against_late_site(context.plan, agreed, state.descriptions, late)
+            or against_late_site(agreed, state.descriptions, late)
         )
 
 

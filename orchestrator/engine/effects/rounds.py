@@ -6,19 +6,16 @@ from quorate.learning.method import State
 from quorate.orchestrator.engine.core import actions, facts
 from quorate.orchestrator.engine.core.actions import Action
 from quorate.orchestrator.engine.core.admission import STARTED_ANEW
-from quorate.orchestrator.engine.core.state import Phase
 from quorate.orchestrator.engine.effects import awaited_clients, lost_tasks, unwanted_tasks
 from quorate.orchestrator.engine.effects.admission import Admission
 from quorate.orchestrator.engine.effects.aggregation import Aggregation
 from quorate.orchestrator.engine.effects.context import Context, Effects
 from quorate.orchestrator.engine.effects.delivery import Delivery
-from quorate.orchestrator.engine.effects.other_sums import OtherSums
 from quorate.orchestrator.engine.effects.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.effects.publisher import Publisher
 from quorate.orchestrator.engine.effects.refinement import Refinement
 from quorate.orchestrator.engine.effects.registration import Registration
 from quorate.orchestrator.engine.effects.versions import Versions
-from quorate.orchestrator.storage.notices import send_notices
 from quorate.schemas import decisions
 from quorate.schemas.causes import Reason
 from quorate.schemas.decisions import Closed
@@ -41,7 +38,6 @@ class RoundEffects(Effects):
         self.refinement = Refinement(context, self.aggregation)
         self.registration = Registration(context, self.versions)
         self.delivery = Delivery(context)
-        self.other_sums = OtherSums(context)
         self.publisher = Publisher(context.run, experiment, runtime.blobs, runtime.bus, images_of=self.state.images_of)
         self.handlers = {
             actions.Send: self._send,
@@ -53,10 +49,9 @@ class RoundEffects(Effects):
             decisions.Joined: self.registration.welcome,
             decisions.Stopped: lambda _: self.versions.store_last_setting(),
             facts.EvaluationPlanned: self._require_refinement,
-            facts.Resumed: lambda _: self._send_notices(),
             facts.HealthChecked: self._after_health_check,
             facts.Waiting: lambda waiting: self.delivery.deliver(waiting.at),
-            facts.Observed: self._after_observation,
+            facts.Observed: self._look_for_finish_flag,
             decisions.Offline: self._look_for_finish_flag,
             decisions.Paused: self._look_for_finish_flag,
             actions.Show: self._show,
@@ -89,8 +84,7 @@ class RoundEffects(Effects):
         setting = state.commit.setting
         if is_last and task.kind == "evaluate":
             setting = self.versions.last_setting or setting
-        notice = self.versions.sums.notice(task)
-        return self.publisher.send(task, setting, model, protection, is_last=is_last, notice=notice)
+        return self.publisher.send(task, setting, model, protection, is_last=is_last)
 
     def receive(self, manifest: Manifest, at: float) -> Iterator[Action]:
         """As Effects."""
@@ -143,8 +137,6 @@ class RoundEffects(Effects):
             else:
                 lost_tasks.report_outdated(self.context.runtime, self.context.run, self.state, task)
         yield from self._clean_up()
-        if self.state.phase is Phase.ROUNDS:
-            self._send_notices()
 
     def _clean_up(self) -> Iterator[Action]:
         """Delete what is no longer needed now that a version is committed. Raises LeaseLost."""
@@ -158,9 +150,6 @@ class RoundEffects(Effects):
         self.publisher.delete_documents(lambda task_id: task_id not in state.open and task_id not in state.expired)
         context.runtime.stream.trim(context.run, cursor)
 
-    def _send_notices(self) -> None:
-        send_notices(self.context.runtime.bus, self.state.commit, self.versions.sums.take_news())
-
     def _require_refinement(self, planned: facts.EvaluationPlanned) -> None:
         """A run without any successful refinement fails before its last version is scored."""
         if planned.is_last:
@@ -171,10 +160,6 @@ class RoundEffects(Effects):
     def _after_health_check(self, checked: facts.HealthChecked) -> Iterator[Action]:
         unwanted_tasks.withdraw(self.context.runtime.sent, self.state)
         yield self._finish_flag()
-
-    def _after_observation(self, observed: facts.Observed) -> Iterator[Action]:
-        yield from self.other_sums.look(observed)
-        yield from self._look_for_finish_flag(observed)
 
     def _look_for_finish_flag(self, _: Action) -> Iterator[Action]:
         """A run that waits for sites must end at once on request."""

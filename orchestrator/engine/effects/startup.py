@@ -16,7 +16,6 @@ from quorate.orchestrator.engine.core.start import Describe, Init, Stage, start_
 from quorate.orchestrator.engine.core.state import ATTEMPTS
 from quorate.orchestrator.engine.effects import awaited_clients, encoding, first_version
 from quorate.orchestrator.engine.effects.context import Context, Effects
-from quorate.orchestrator.engine.effects.other_sums import OtherSums
 from quorate.orchestrator.engine.effects.publisher import OUTPUTS, Publisher
 from quorate.orchestrator.engine.effects.registration import read_description
 from quorate.orchestrator.experiment.plan import Plan
@@ -58,7 +57,6 @@ class Startup(Effects):
         self.handlers = {
             EndStage: self._go_on,
             Send: self._send,
-            facts.Observed: OtherSums(context).look,
             Show: lambda show: awaited_clients.show_start(context, show.at),
         }
 

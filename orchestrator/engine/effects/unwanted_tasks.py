@@ -62,6 +62,5 @@ def withdraw_at_end(sent: SentTasks, final: Final) -> None:
         if final.status == "finished":
             with_retries(lambda: sent.tell_final(final.run, final.version), PATIENCE_S)
         with_retries(lambda: sent.withdraw(final.run, final.status, lambda task: not brings_result(task)), PATIENCE_S)
-        sent.forget_notices(final.run)
     except StoreError as e:
         log.error("the tasks of a run that has ended were not stopped", run=final.run, error=e.message)

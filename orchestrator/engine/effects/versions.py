@@ -16,8 +16,7 @@ from quorate.orchestrator.engine.effects.aggregation import Aggregation
 from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.engine.effects.increments import needs_64_bits, warn_of_unheard
 from quorate.orchestrator.engine.effects.protected_rounds import ProtectedRounds
-from quorate.orchestrator.engine.effects.sum_watch import SumWatch
-from quorate.orchestrator.storage import keys
+from quorate.orchestrator.storage import keys, sum_members
 from quorate.orchestrator.storage.cleanup import temporary
 from quorate.orchestrator.storage.commits import KEEP_EVERY
 from quorate.schemas.base import canonical
@@ -44,7 +43,7 @@ class Versions:
         self.admission = admission
         self.aggregation = aggregation
         self.protected = protected
-        self.sums = SumWatch(context.plan, context.commits, context.state, context.journal)
+        self.sums = sum_members
         self.last_setting: BlobRef | None = None
 
     def load(self, commit: Commit, *, invites_again: bool = False) -> Iterator[Fact]:
@@ -54,7 +53,6 @@ class Versions:
         self.plan.selector.load(commit.selector)
         yield facts.Loaded(commit, invites_again, self._deleted_behaviour(commit))
         self.introduce_clients()
-        self.sums.load()
 
     def _deleted_behaviour(self, commit: Commit) -> str:
         """What a stored run would need for its next version, and we no longer have; else empty."""
@@ -81,7 +79,6 @@ class Versions:
         """
         context = self.context
         before = context.model
-        self.sums.note([client for _, client in closed.counted], at)
         counted = owners.counted_updates(self.state, closed)
         began = time.perf_counter()
         context.model = refined or self.aggregation.merge(counted)

@@ -21,21 +21,18 @@ import importlib
 import pkgutil
 from dataclasses import dataclass
 
-from quorate.infra.object_store.blobs import BlobStore
 from quorate.orchestrator.engine.core.mode import Mode
 from quorate.orchestrator.experiment.plan import Plan
 
 
 @dataclass(frozen=True)
 class Setup:
-    """What `modes` may look at. Only that function may read the store. is_starting: the run has no version yet."""
+    """What `modes` may look at."""
 
     plan: Plan
-    blobs: BlobStore
-    is_starting: bool
 
 
 def load_modes(setup: Setup) -> tuple[Mode, ...]:
-    """Return the modes of a run, in the order of their files' names. Raises BlobError."""
+    """Return the modes of a run, in the order of their files' names."""
     names = sorted(file.name for file in pkgutil.iter_modules(__path__))
     return tuple(mode for name in names for mode in importlib.import_module(f"{__name__}.{name}").modes(setup))

@@ -18,22 +18,19 @@ from quorate.orchestrator.engine.core.start import start_of
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.engine.core.stragglers import joining_sites
 from quorate.orchestrator.engine.modes import Setup
-from quorate.orchestrator.experiment.late_sites import against_late_site
-from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.label_rules import against_late_site
 from quorate.schemas.decisions import Closed
 from quorate.schemas.run_records import Restart
 
 
 def modes(setup: Setup) -> list[Mode]:
     """Only sites can be late."""
-    return [EarlyStart(setup.plan)] if setup.plan.experiment.sites else []
+    return [EarlyStart()] if setup.plan.experiment.sites else []
 
 
 @dataclass(frozen=True)
 class EarlyStart(Mode):
     """Defers slow sites at the start, and starts the training anew for them if the experiment says so."""
-
-    plan: Plan
 
     def may_begin_without(self, state: RunState, encoding: Collection[str | None]) -> bool:
         """The other sites must be a quorum, and these must be able to join later without loss."""
@@ -46,7 +43,7 @@ class EarlyStart(Mode):
             return False
         if any(mode.against_site(state, description) for mode in state.rules.modes for description in late):
             return False
-        return not any(against_late_site(self.plan, start.agreed, ready, description) for description in late)
+        return not any(against_late_site(start.agreed, ready, description) for description in late)
 
     def after(self, state: RunState, action: Action) -> Actions:
         """Plan the restart of a run that begins without some sites."""

@@ -5,7 +5,7 @@ only one in its sum with constants. If an owner were missing later, that sum wou
 features lie, and the rest of the constants would be the missing owner's. So version 1 waits for all owners as long as
 it has retries, and each later version needs exactly those of version 1.
 
-With any method, a site can demand the same with `policy.same_members`. Version 1 then needs all owners too.
+With any method, a site can demand the same with `protection: masks`. Version 1 then needs all owners too.
 """
 
 from collections.abc import Collection, Iterable
@@ -14,18 +14,16 @@ from math import inf
 
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.engine.core import owners
-from quorate.orchestrator.engine.core.actions import Action, Actions, Fail
+from quorate.orchestrator.engine.core.actions import Action, Actions
 from quorate.orchestrator.engine.core.admission import TOO_LATE
-from quorate.orchestrator.engine.core.facts import Described, Merged, Voided, Warned
+from quorate.orchestrator.engine.core.facts import Merged, Voided, Warned
 from quorate.orchestrator.engine.core.mode import Demand, Mode
 from quorate.orchestrator.engine.core.site_status import seems_off
 from quorate.orchestrator.engine.core.start import Outlook, described
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.engine.modes import Setup
 from quorate.orchestrator.experiment.straggler_policy import Reason
-from quorate.orchestrator.storage import sum_members
 from quorate.schemas.decisions import Joined
-from quorate.schemas.errors import RunFailed
 from quorate.schemas.messages import Description
 
 
@@ -34,9 +32,7 @@ def modes(setup: Setup) -> list[Mode]:
     plan = setup.plan
     active: list[Mode] = [SameMembers(plan.members)] if plan.straggler_policy.has_same_members else []
     if plan.experiment.sites and plan.versions:
-        is_compared = setup.is_starting and sum_members.is_kept(plan.experiment.model_dump())
-        earlier_runs = sum_members.read_all(setup.blobs) if is_compared else ()
-        active.append(SitesDemand(sum_members.demanding_sites(earlier_runs)))
+        active.append(SitesDemand())
     return active
 
 
@@ -104,12 +100,7 @@ class SameMembers(Mode):
 
 @dataclass(frozen=True)
 class SitesDemand(Mode):
-    """A site with `policy.same_members` is in the run from its start, or not at all.
-
-    demanded_before: the sites that had this policy in their latest run, which speaks for one that has not answered.
-    """
-
-    demanded_before: Collection[str]
+    """A site that demands the same members is in the run from its start, or not at all."""
 
     def against_site(self, state: RunState, late: Description) -> str:
         """The sums so far lack it."""
@@ -118,18 +109,5 @@ class SitesDemand(Mode):
     def outlook(self, state: RunState, absent: Collection[str], outlook: Outlook) -> Outlook:
         """The start pauses for all sites if one of them demands the same members."""
         descriptions = described(state).fitting or state.descriptions
-        silent = {task.site for task in state.open.values()} - {description.site for description in descriptions}
-        is_demanded = any(one.same_members for one in descriptions) or not silent.isdisjoint(self.demanded_before)
+        is_demanded = any(one.same_members for one in descriptions)
         return replace(outlook, needs_absent=outlook.needs_absent or is_demanded)
-
-    def after(self, state: RunState, action: Action) -> Actions:
-        """Fail if such a site is absent or refuses, because a run without it would expose it."""
-        if not isinstance(action, Described):
-            return ()
-        absent = set(state.rules.sites) - state.joined_sites()
-        for site in sorted(absent.intersection(self.demanded_before)):
-            cause = action.refusals.get(site, "it has not described its data")
-            message = f"{site} had policy.same_members in its last run, and takes no part: {cause}"
-            hint = f"leaving {site} out of `sites` would expose it, so ask its owner first"
-            return [Fail(RunFailed(message, hint=hint))]
-        return ()

@@ -437,7 +437,7 @@ def _personal_accuracy(card: CardData, evaluations: Evaluations) -> Iterator[str
 
 def sections(report: Report) -> Iterator[str]:
     """The paragraphs for the report of the exported version. A card has no warnings, and begins with `early`."""
-    left_out = {"warnings": (), "early": None, "exposures": (), "new_images": ""}
+    left_out = {"warnings": (), "early": None}
     for section in _sections.sections(report.model_copy(update=left_out), ROOM):
         yield f"## {section.title}"
         if section.sentences:

@@ -69,7 +69,7 @@ class Scenario:
     def rules(self, descriptions=()):
         """The rules of the run, once it has begun with these sites."""
         plan = self.plan.among(descriptions)
-        setup = Setup(plan, blobs=None, is_starting=False)
+        setup = Setup(plan)
         privacy = plan.experiment.privacy
         return Rules(
             RUN,

@@ -8,7 +8,7 @@ from typing import Any
 
 from quorate.orchestrator.engine.core import actions, facts
 from quorate.orchestrator.engine.core.actions import Action
-from quorate.orchestrator.engine.core.apply import loading, objections, results, sites, stages, tasks, versions
+from quorate.orchestrator.engine.core.apply import loading, results, sites, stages, tasks, versions
 from quorate.orchestrator.engine.core.facts import JournalEntry
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.schemas import decisions
@@ -70,11 +70,6 @@ WRITERS: dict[type, Callable[[RunState, Any], Iterable[JournalEntry] | None]] = 
     facts.FinishFlag: versions.note_finish_flag,
     decisions.Stopped: versions.stop,
     facts.Warned: versions.warn,
-    # Objections to version 1.
-    facts.SumsRead: objections.note_sums,
-    facts.AgreementsRead: objections.note_agreements,
-    facts.Objected: objections.object_to,
-    facts.AskedAgain: objections.ask_again,
     # The start.
     facts.StageBegun: stages.begin,
     facts.StageAnswered: stages.answer,

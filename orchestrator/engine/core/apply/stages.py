@@ -23,7 +23,6 @@ def begin(state: RunState, begun: facts.StageBegun) -> None:
     start.answers = {}
     start.read = {}
     start.given_up = {}
-    start.attempts = {}
     start.began = begun.at
     start.end = begun.at + state.rules.experiment.start_s
     state.pause = None
@@ -39,7 +38,6 @@ def answer(state: RunState, answered: facts.StageAnswered) -> Iterator[JournalEn
     task_id = answered.task.task_id
     records.remove_task(state, task_id)
     start.answers[task_id] = answered.answer
-    start.attempts[task_id] = answered.task.attempt
     start.given_up.pop(task_id, None)
     if answered.description is not None:
         start.read[task_id] = answered.description

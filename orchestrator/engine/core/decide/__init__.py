@@ -5,16 +5,7 @@ again when it has carried them out. docs/reference/rounds.md has the rules as ta
 """
 
 from quorate.orchestrator.engine.core.actions import Actions, End, Read, Replay, Step, Wait, WaitCause
-from quorate.orchestrator.engine.core.decide import (
-    attendance,
-    course,
-    evaluation,
-    objections,
-    removal,
-    rounds,
-    stages,
-    tasks,
-)
+from quorate.orchestrator.engine.core.decide import attendance, course, evaluation, removal, rounds, stages, tasks
 from quorate.orchestrator.engine.core.state import Phase, RunState
 
 
@@ -53,7 +44,7 @@ def _go_on(state: RunState, now: float) -> Step:
     """Check the course, ask for scores, and read all that has arrived. Then the rounds take one turn."""
     has_read_all = state.observation is not None and state.observation.is_drained
     if has_read_all and not state.has_last_version():
-        return objections.next_step(state, now) or course.ask_modes(state, now) or rounds.take_turn(state, now)
+        return course.ask_modes(state, now) or rounds.take_turn(state, now)
     if actions := course.change(state, now) or evaluation.plan(state, now) or evaluation.hand_out(state, now):
         return actions
     return _after_last_version(state, now) if state.has_last_version() else Read()

@@ -5,7 +5,7 @@ from typing import Literal
 
 from quorate.orchestrator.engine.core import start
 from quorate.orchestrator.engine.core.actions import End, EndStage, Read, Step, Wait, WaitCause
-from quorate.orchestrator.engine.core.decide import objections, removal
+from quorate.orchestrator.engine.core.decide import removal
 from quorate.orchestrator.engine.core.facts import StagePaused, StageResumed
 from quorate.orchestrator.engine.core.pauses import pause_reason
 from quorate.orchestrator.engine.core.start import start_of
@@ -22,7 +22,7 @@ def next_step(state: RunState, now: float) -> Step:
         return [EndStage()]
     if state.observation is None:
         return Read()
-    return removal.at_start(state, now) or objections.next_step(state, now) or _in_stage(state, now)
+    return removal.at_start(state, now) or _in_stage(state, now)
 
 
 def _in_stage(state: RunState, now: float) -> Step:
