@@ -114,8 +114,7 @@ def against_all_labels(experiment: Experiment, traits: Traits) -> tuple[str, str
         "evaluate.patience needs validation images": spec.patience,
         "evaluate.thresholds: true needs validation images": spec.thresholds is True,
         "evaluate.all_images trains nothing": spec.all_images,
-        "privacy allows it only per image or group, with logistic": privacy
-        and not (privacy.is_per_unit and traits.clips),
+        "privacy allows it only per image or group": privacy and not privacy.is_per_unit,
         "with privacy, evaluate.error_rate needs validation images": privacy and spec.error_rate,
     }
     if reason := first_reason(reasons):

@@ -1,6 +1,7 @@
 """What does not go with differential privacy or secure aggregation, each with the sentence that refuses it.
 
-Both need a model that depends on the clients only through the plain sum of their updates.
+Both need a model that depends on the clients only through the plain sum of their updates. Noisy steps are the
+exception: each update is private by itself, so without masks the coordinator may do anything with it.
 """
 
 from collections.abc import Iterator
@@ -21,7 +22,7 @@ from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import IN_WORDS
-from quorate.schemas.privacy import Privacy
+from quorate.schemas.privacy import Privacy, unit_word
 
 MAX_IN_FLIGHT = 1000
 FEW_VERSIONS = 10
@@ -34,12 +35,14 @@ def privacy_conflicts(plan: Plan) -> Iterator[str]:
     """Why the guarantees would not hold."""
     e = plan.experiment
     if e.unit_privacy:
-        yield from _per_unit(plan, e.unit_privacy.unit)
+        yield from _per_unit(plan, unit_word(e.unit_privacy.unit))
+    has_own_noise = plan.method.adds_own_noise(e)
     if e.privacy:
         yield from _budget(plan)
+    if e.privacy and not has_own_noise:
         yield from _only_sums(plan, "privacy covers only a noisy sum of clipped updates")
     independent = type(plan.method.unwrapped).train_many in (Method.train_many, LocalMethod.train_many)
-    if e.privacy and e.rounds.clients_per_task > 1 and not independent:
+    if e.privacy and e.rounds.clients_per_task > 1 and not (independent or has_own_noise):
         yield (
             f"privacy covers each owner by itself, but method {e.method.name} may mix the owners of a task; "
             "use rounds.clients_per_task: 1"
@@ -48,7 +51,7 @@ def privacy_conflicts(plan: Plan) -> Iterator[str]:
         yield "privacy does not cover evaluations, but evaluate.patience lets them choose the result; leave it out"
     if e.privacy and e.privacy.noise_by == "clients" and not (e.secure_aggregation or e.privacy.is_per_unit):
         yield "an owner's share of the noise is too small to hide its update; use secure_aggregation: true"
-    if e.secure_aggregation and not e.privacy:  # privacy has named the same conflicts
+    if e.secure_aggregation and (has_own_noise or not e.privacy):  # or else privacy has named the same conflicts
         yield from _only_sums(plan, "secure_aggregation can only add up rounded updates")
     if e.secure_aggregation:
         yield from _masks(e)
@@ -72,7 +75,8 @@ def privacy_warnings(plan: Plan) -> Iterator[str]:
     if budget and budget.spec.is_per_unit:
         if 0 < plan.versions < FEW_VERSIONS:
             yield "so few versions cost the same epsilon, and can spoil the model (leave out rounds.versions)"
-        yield from _needless_noise(plan.experiment)
+        if plan.method.traits.clips:  # with noisy steps, each owner adds all the noise in any case
+            yield from _needless_noise(plan.experiment)
         return
     if budget and budget.noise_multiplier / quorum > LOUD:
         yield (
@@ -115,18 +119,23 @@ def _budget(plan: Plan) -> Iterator[str]:
 
 
 def _per_unit(plan: Plan, unit: str) -> Iterator[str]:
-    e = plan.experiment
-    traits = plan.method.traits
-    if e.objective != "single_label" and not (traits.clips and e.objective in traits.objectives):
+    e, method = plan.experiment, plan.method.unwrapped
+    if e.objective == "captions":
         yield (
-            f"privacy per {unit} does not take {IN_WORDS[e.objective]}; use method fedavg with privacy.unit: client, "
-            "or secure_aggregation without privacy"
+            f"privacy per {unit} does not take {IN_WORDS[e.objective]}, whose loss compares the images with each "
+            "other; use method fedavg with privacy.unit: client, or secure_aggregation without privacy"
         )
-    if not traits.clips and e.objective != "captions":
-        yield f"privacy per {unit} needs a method that clips each {unit}, which {e.method.name} does not; use logistic"
-    if e.start_from:
-        uncovered = f"privacy per {unit} covers neither an earlier model nor its split"
-        yield f"{uncovered}; leave out start_from{_after_private_run(e)}"
+    elif not (method.traits.clips or plan.method.traits.noisy_steps):
+        yield (
+            f"privacy per {unit} needs a method that clips each {unit}, but method {e.method.name} "
+            f"{_without_noisy_steps(method)}; use logistic, fedclip, or fedavg with an adapter on frozen features"
+        )
+
+
+def _without_noisy_steps(method: Method) -> str:
+    if method.learns_words or not method.traits.cached:
+        return "would need a pass back through a tower for each image"
+    return _beyond_the_sum(method) if method.traits.pools or not method.traits.lossy else "lacks the trait noisy_steps"
 
 
 def _after_private_run(e: Experiment) -> str:
@@ -143,7 +152,8 @@ def _after_private_run(e: Experiment) -> str:
 
 def _only_sums(plan: Plan, premise: str) -> Iterator[str]:
     e, selector, traits = plan.experiment, plan.selector, plan.method.traits
-    needs_only_sums = e.privacy.is_per_unit if e.privacy else traits.incremental or traits.probes
+    needs_only_sums = bool(e.unit_privacy) if e.privacy else traits.incremental or traits.probes
+    needs_only_sums = needs_only_sums and not plan.method.adds_own_noise(e)
     needs = "" if needs_only_sums else _beyond_the_sum(plan.method.unwrapped)
     if needs and e.privacy and (traits.clips or plan.method.per_unit):
         per_image = "privacy.unit: image, or " if e.objective == "single_label" else ""

@@ -3,7 +3,8 @@
 The server gives all updates the same weight. Weights would change how much one client can move the sum, and an
 orchestrator could choose them so that a sum shows a single update. For `logistic` and in a running sum, owners weigh
 their own updates by their numbers of images. An owner has at most one update in a version.
-With privacy per owner, updates without a mask are clipped again here.
+With privacy per owner, updates without a mask are clipped again here. Those of noisy steps are private
+by themselves, and come here only to have their masks removed.
 """
 
 from collections.abc import Iterable
@@ -37,10 +38,16 @@ class Mechanism:
     """Differential privacy, secure aggregation, or both, for one run.
 
     key_holder: its URL. Raises SettingsError if it is needed and not set.
+    has_own_noise: the owners take noisy steps. `experiment` and `privacy` are then those of a run without privacy.
     received: the bytes of the sums of masks that it has sent, since the caller last set this to 0.
     """
 
-    def __init__(self, experiment: Experiment, budget: Budget | None, run: str, key_holder: str) -> None:
+    def __init__(
+        self, experiment: Experiment, budget: Budget | None, run: str, key_holder: str, *, has_own_noise: bool = False
+    ) -> None:
+        self.budget = budget
+        if has_own_noise:
+            experiment, budget = experiment.model_copy(update={"privacy": None}), None
         self.experiment, self.privacy, self.run = experiment, experiment.privacy, run
         self.noise_multiplier = budget.noise_multiplier if budget else 0.0
         self.is_per_unit = bool(experiment.unit_privacy)
@@ -56,8 +63,10 @@ class Mechanism:
 
     def protection(self, server: Tensors) -> Protection:
         """What training tasks tell their clients. server: the server tensors of the current version."""
-        clip = float(server.get(CLIP, self.privacy.clip)) if self.privacy else 1.0
-        return Protection(clip=clip, noise_multiplier=self.noise_multiplier, public_key=self.public_key)
+        if self.budget is None:
+            return Protection(public_key=self.public_key)
+        clip = float(server.get(CLIP, self.budget.spec.clip))
+        return Protection(clip=clip, noise_multiplier=self.budget.noise_multiplier, public_key=self.public_key)
 
     def sent_form(self, form: Tensors, scale: WideScale | None = None) -> Tensors:
         """Names and shapes of what a client sends for an update of this form."""

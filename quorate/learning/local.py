@@ -44,7 +44,7 @@ class LocalMethod(Method):
 
     Write `local` instead of `train`. The owners of one task are then trained together, which is several times as fast
     for small models and differs only by rounding. They are trained one after the other if the method also overrides
-    `train`, or if the module has `stackable = False`.
+    `train`, if the module has `stackable = False`, and with noise.
     """
 
     @abstractmethod
@@ -73,7 +73,8 @@ class LocalMethod(Method):
 
     def train_many(self, clients: Sequence[Client]) -> Iterator[Update | Exception]:
         """Train the owners of one task, which share their base version and variant, as many together as fit."""
-        if not self.trains_together or len(clients) < 2 or clients[0].train.y.dim() > 1:  # only single labels stack
+        can_stack = len(clients) > 1 and clients[0].train.y.dim() == 1 and not clients[0].noise
+        if not (self.trains_together and can_stack):
             yield from super().train_many(clients)
             return
         first = clients[0]

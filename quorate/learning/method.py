@@ -19,6 +19,7 @@ from quorate.data.encoding import lazy_images
 from quorate.learning.captions import Captions
 from quorate.learning.local_steps import LocalSteps
 from quorate.learning.orchestrator_plugins import Aggregator, Fold, kept_by
+from quorate.learning.privacy.task_noise import Noise
 from quorate.schemas.base import Choice, Frozen, Plugin
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
@@ -82,6 +83,8 @@ class Traits:
     once: the tensors of `form` that only the first update of an `incremental` owner has.
     clips: an update is a sum to which no image adds more than an L2 norm of 1, nor any of `Client.groups`, whatever the
     incoming model is. `merge` gets the plain sum of the updates in float64. Privacy per image or group relies on it.
+    noisy_steps: if an owner has `Client.noise`, its images reach its update, weight and metrics only through that, and
+    never through private state. The update is then private by itself. A subclass has this only if it states `traits`.
     inner_blocks: it uses the statistics of `model.inner_blocks`. A feature is then the embedding followed by the
     vectors of `Setting.statistics`, each scaled to length 1. See INNER for the names of its tensors.
     cross_validates: with `use_all_labels` it gets `Client.folds`, and has the models of `Method.without`.
@@ -116,6 +119,7 @@ class Traits:
     incremental: bool = False
     once: tuple[str, ...] = ()
     clips: bool = False
+    noisy_steps: bool = False
     inner_blocks: bool = False
     cross_validates: bool = False
     fast_server_lr: float | None = None
@@ -165,6 +169,8 @@ class Client:
     folds: with cross-validation, the fold of each training example, int64 (N,); 5 if it is in none.
     frozen: in round 1 of a method that `probes`, the training examples as frozen features, on the CPU.
     steps: give it to `fit`, so that a slow owner can get a short task (`rounds.short_tasks`). `local_update` does that.
+    noise: with privacy per image or group, for a method with `noisy_steps`. Give it to `fit` for each model that leaves
+    the owner; `local_update` does that. `val` is then empty.
     """
 
     name: str
@@ -179,6 +185,7 @@ class Client:
     folds: torch.Tensor | None = None
     frozen: Examples | None = None
     steps: LocalSteps = field(default_factory=LocalSteps, compare=False, repr=False)
+    noise: Noise | None = field(default=None, compare=False, repr=False)
 
     @property
     def update_dtype(self) -> torch.dtype:
@@ -315,8 +322,10 @@ class Method(Plugin, ABC):
         """No parameters."""
 
     def __init_subclass__(cls, **options: object) -> None:
-        """Take over the two facts of a profile that a loaded method is asked for too."""
+        """Take over the two facts of a profile that a loaded method is asked for too. Drop `noisy_steps`."""
         super().__init_subclass__(**options)
+        if "traits" not in vars(cls) and isinstance(cls.traits, Traits) and cls.traits.noisy_steps:
+            cls.traits = replace(cls.traits, noisy_steps=False)  # its own code might read the images
         if isinstance(profile := vars(cls).get("profile"), MethodProfile):
             cls.per_unit = profile.private_form or cls.per_unit
             if not profile.trains_shared and isinstance(cls.traits, Traits):  # it may be a property
@@ -352,6 +361,10 @@ class Method(Plugin, ABC):
         """Whether its parameters or its recipe have `weight: uniform`."""
         settings = (self.params, getattr(self.unwrapped, "recipe", None))
         return any(getattr(of, "weight", None) == "uniform" for of in settings)
+
+    def adds_own_noise(self, experiment: Experiment) -> bool:
+        """Whether its owners get `Client.noise` in this experiment, so that each update is private by itself."""
+        return bool(experiment.unit_privacy and self.traits.noisy_steps and not self.traits.clips)
 
     def adam_steps(self, experiment: Experiment, images: int) -> int:
         """How many steps of a fresh Adam make the update of an owner with so many images; 0 if none, or unknown."""

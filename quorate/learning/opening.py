@@ -79,7 +79,7 @@ class Opening(Method):
     def __init__(self, method: Method) -> None:
         super().__init__(method.params)
         self.method = method
-        self.traits = replace(method.traits, inner_blocks=True, has_constants=True)
+        self.traits = replace(method.traits, inner_blocks=True, has_constants=True, noisy_steps=False)
 
     # --- what the method is like
 

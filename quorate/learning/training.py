@@ -28,9 +28,13 @@ from quorate.learning.local_steps import Batches, LocalSteps
 from quorate.learning.method import Client, Examples, Update
 from quorate.learning.optimiser import Adam, Sgd
 from quorate.learning.penalties import Proximal
+from quorate.learning.privacy.noisy_gradient import NoisyGradient
+from quorate.learning.privacy.task_noise import Noise
 from quorate.learning.rare_classes import balanced_weights
 from quorate.schemas.base import Frozen
+from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.objective import PRESENT, UNKNOWN
 
 Decay = Annotated[float, Field(ge=0, lt=1)]
 Loss = Callable[[torch.Tensor, torch.Tensor], torch.Tensor]
@@ -39,6 +43,8 @@ Penalty = Callable[[nn.Module], torch.Tensor]
 """The model in training -> scalar, which is added to the loss of each batch."""
 PADDING = -100
 """The label of padding rows, which is torch's default `ignore_index`."""
+NOISY_DISTANCE = 60.0
+"""How far the automatic steps of one noisy task can move the logits (see `NoisyGradient.learning_rate`)."""
 
 
 class AutoSteps(Frozen):
@@ -70,6 +76,9 @@ class Recipe(AutoSteps):
     epochs: passes over the owner's images in each task. smallest: batches with fewer images are skipped.
     weight: an owner's share in the mean, either its number of training images (`images`) or the same for all
     (`uniform`). class_weight: with `balanced`, an owner draws the images of each of its classes equally often.
+
+    With privacy per image or group, an epoch is one step on all images, with cross-entropy and without class weights.
+    Automatic steps are then those of SGD, and their length follows from the noise.
     """
 
     optimiser: Literal["sgd", "adam", "adamw"] = "adamw"
@@ -87,6 +96,11 @@ class Recipe(AutoSteps):
     def conditioned(self, **changes: object) -> "Conditioned":
         """The recipe with these changes, fitted to the features of each owner."""
         return Conditioned.model_validate({name: getattr(self, name) for name in Recipe.model_fields} | changes)
+
+    @property
+    def leaves_steps_to_noise(self) -> bool:
+        """Whether noisy steps choose their optimiser and their length themselves."""
+        return not self.names_steps() if self.auto_steps is None else self.auto_steps
 
     def adam_steps(self, images: int) -> int:
         """The number of Adam's steps in a whole task with so many images; 0 with SGD."""
@@ -110,6 +124,11 @@ class Conditioned(Recipe):
     """
 
     cautious: bool = True
+
+    @property
+    def leaves_steps_to_noise(self) -> bool:
+        """Yes: its own steps rest on exact statistics of the owner."""
+        return True
 
 
 def contrastive(logits: torch.Tensor, labels: torch.Tensor) -> torch.Tensor:
@@ -309,16 +328,22 @@ def local_update(client: Client, module: nn.Module, recipe: Recipe, penalty: Pen
 
     penalty: model in training -> scalar, added to the loss of each batch. Metrics of the update: `loss`, the mean over
     the last epoch, and `validation`, the incoming module's accuracy on the owner's validation examples.
+    With `client.noise`, it spends all that is left of it, and has no metrics.
     """
-    trained = copy.deepcopy(module)
-    loss = fit(trained, client.train, recipe, client.generator("batches"), penalty, steps=client.steps)
+    trained, generator = copy.deepcopy(module), client.generator("batches")
+    loss = fit(trained, client.train, recipe, generator, penalty, steps=client.steps, noise=client.noise)
     before, after = module.state_dict(), trained.state_dict()
     changed = {name: (after[name] - before[name]).detach() for name in before}
     return make_update(client, recipe, changed, loss=loss, validation=accuracy(module, client.val))
 
 
 def make_update(client: Client, recipe: Recipe, changed: Tensors, *, loss: float, validation: float) -> Update:
-    """The update of a trained client, with its weight by the recipe and those metrics that are finite."""
+    """The update of a trained client, with its weight by the recipe and those metrics that are finite.
+
+    With `client.noise`, the weight is noisy, and the metrics are left out.
+    """
+    if client.noise:
+        return Update(changed, client.noise.size if recipe.weight == "images" else 1.0)
     metrics = {"loss": loss, "validation": validation}
     return Update(
         tensors=changed,
@@ -329,14 +354,18 @@ def make_update(client: Client, recipe: Recipe, changed: Tensors, *, loss: float
 
 def fit(
     module: nn.Module, examples: Examples, recipe: Recipe, generator: torch.Generator, penalty: Penalty | None = None,
-    *, optimiser: Sgd | None = None, steps: LocalSteps | None = None,
+    *, optimiser: Sgd | None = None, steps: LocalSteps | None = None, noise: Noise | None = None,
 ) -> float:  # fmt: skip
     """Train the module in place. Returns the mean loss per batch of the last epoch; nan if there was no batch.
 
     optimiser: of the module's parameters; None takes a new one of the recipe.
     steps: those of the `Client`, which may choose only some of the recipe's steps; None takes all.
+    noise: that of the `Client`, or a part of it. All that is left of it is spent, and the loss is nan.
     """
     keep_freed_memory()
+    if noise:
+        _fit_with_noise(module, examples, recipe, penalty, optimiser=optimiser, noise=noise)
+        return math.nan
     optimiser, batch_loss = optimiser or recipe.optimise(module.parameters()), loss_by(module, recipe, penalty)
     losses: list[torch.Tensor] = []
     module.train()
@@ -352,6 +381,38 @@ def fit(
     module.eval()
     values = [float(loss) for loss in losses]  # only now: reading one would wait until a GPU has finished the step
     return sum(values) / len(values) if values else math.nan
+
+
+def _fit_with_noise(
+    module: nn.Module, examples: Examples, recipe: Recipe, penalty: Penalty | None, *, optimiser: Sgd | None,
+    noise: Noise,
+) -> None:  # fmt: skip
+    """Take one step on all examples for each epoch. The penalty knows no images, so it is added after the noise."""
+    share = noise.left / recipe.epochs
+    module.eval()
+    with one_thread():
+        gradient = NoisyGradient(module, examples.x, examples.y, image_loss, noise)
+        if not optimiser and recipe.leaves_steps_to_noise:
+            optimiser = Sgd(module.parameters(), lr=gradient.learning_rate(NOISY_DISTANCE / recipe.epochs))
+        optimiser = optimiser or recipe.optimise(module.parameters())
+        for _ in range(recipe.epochs):
+            optimiser.zero_grad()
+            gradient.backward(share)
+            if penalty and (term := penalty(module)).requires_grad:
+                torch.autograd.backward(term)
+            optimiser.step()
+            if isinstance(penalty, Proximal):
+                penalty.after_step(module.parameters())
+
+
+def image_loss(logits: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
+    """The summed cross-entropy of one class or of several labels, in which no image affects another. Raises Refused."""
+    if y.is_floating_point():
+        raise Refused("the loss of captions compares the images with each other, so noise cannot hide one")
+    if y.dim() == 1:
+        return -logits.log_softmax(dim=1).gather(1, y[:, None]).sum()
+    odds = objectives.log_odds(logits)
+    return (functional.softplus(odds.where(y != PRESENT, -odds)) * (y != UNKNOWN)).sum()
 
 
 def epochs(examples: Examples, recipe: Recipe, generator: torch.Generator) -> Iterator[Batches]:

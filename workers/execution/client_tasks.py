@@ -57,6 +57,7 @@ from quorate.workers.governance.gate import Gate
 from quorate.workers.privacy import coarse_plugins
 from quorate.workers.privacy.answers import Answers
 from quorate.workers.privacy.noisy_counts import ExactCounts, weights_of_test_images
+from quorate.workers.privacy.noisy_training import Mask, NoisyUpdate, noisy_update
 from quorate.workers.privacy.protected_update import Protect
 from quorate.workers.scoring._certifying import choosing_places
 from quorate.workers.scoring.evaluator import Evaluator
@@ -91,8 +92,9 @@ class ClientTask(TaskInputs):
         Raises ConnectionTooSlow before any training if the updates could not be uploaded in time.
         """
         experiment = self.setting.experiment
-        if self.resources.site and experiment.unit_privacy and (experiment.transforms or not self.method.traits.clips):
-            raise Refused("privacy per image or group needs a method that clips each, and no transforms")
+        is_clipped = self.method.traits.clips and not experiment.transforms
+        if self.resources.site and experiment.unit_privacy and not (is_clipped or self._has_noisy_steps):
+            raise Refused("privacy per image or group needs a method that clips each, or takes noisy steps")
         if self.task.portion and experiment.privacy:  # a repeated question must get the same answer
             raise Refused("a private run keeps whole tasks")
         if self.task.stacked and self.resources.site:  # a stack would pass by the site's protections
@@ -166,7 +168,19 @@ class ClientTask(TaskInputs):
 
     def _train_batch(self, ready: list[Ready]) -> Iterator[Trained]:
         activity.report("training")
-        yield from zip(ready, self.method.train_many([r.client for r in ready]), strict=True)
+        clients = [r.client for r in ready]
+        updates = map(self._noisy_update, ready) if self._has_noisy_steps else self.method.train_many(clients)
+        yield from zip(ready, updates, strict=True)
+
+    def _noisy_update(self, ready: Ready) -> Update | Exception:
+        try:
+            return noisy_update(self.method, ready.client, self.task, self._answers(ready.slot))
+        except Exception as e:  # the other clients must still be trained
+            return e
+
+    @property
+    def _has_noisy_steps(self) -> bool:
+        return self.method.adds_own_noise(self.setting.experiment)
 
     @cached_property
     def _is_crowd(self) -> bool:
@@ -255,7 +269,11 @@ class ClientTask(TaskInputs):
         update = replace(update, tensors=on_device(update.tensors, CPU), private=on_device(update.private, CPU))
         codec, transforms = self._encoding
         experiment = self.setting.experiment
-        if experiment.is_protected:
+        if isinstance(update, NoisyUpdate):
+            if experiment.secure_aggregation:
+                transforms = [*transforms, self._mask(ready, update.seed)]
+                update = replace(update, weight=1.0)
+        elif experiment.is_protected:
             # The weight is not protected. So it may only be the number of images, which the run knows already.
             is_weighted = experiment.has_running_sum and update.weight == len(ready.client.train)
             update = replace(update, weight=update.weight if is_weighted else 1.0)
@@ -282,6 +300,10 @@ class ClientTask(TaskInputs):
             incremental=traits.incremental, once=traits.once, answers=self._answers(ready.slot), share=share,
             on_coarse=partial(coarse_plugins.warn, self.task.run, self.setting.experiment),
         )  # fmt: skip
+
+    def _mask(self, ready: Ready, seed: bytes) -> Mask:
+        plain = self.setting.experiment.model_copy(update={"privacy": None})
+        return Mask(plain, self.task, ready.slot.client, self._enrolment, seed=seed)
 
     def _send(self, slot: ClientSlot, data: bytes, label: Label) -> ClientResult:
         """An earlier attempt may have died between its upload and its report. What it uploaded counts."""

@@ -51,6 +51,13 @@ class Answers:
             db.execute("INSERT INTO answers VALUES (?, ?, ?, ?, ?, ?)", row)
         return answer
 
+    def earlier(self, question: str) -> Tensors | None:
+        """The answer to the question, if it has one. Raises Refused, StoreError."""
+        with self._transaction() as db:
+            query = f"SELECT contents, data {OWN} AND question = ?"
+            found = db.execute(query, (self.run, self.client, question)).fetchone()
+        return self._repeated(*found) if found else None
+
     def has_same_data(self) -> bool:
         """Whether there are answers, and all are of today's training data. If not, a test image may be in one."""
         with self._transaction() as db:

@@ -45,8 +45,8 @@ class Admission:
         self.plan = context.plan
         self.state = context.state
         self.blobs = context.commits.blobs
-        self.protected = protected
-        self.codec = protected.codec if protected else context.plan.codec
+        self.protected = protected if protected and protected.sums else None
+        self.codec = self.protected.codec if self.protected else context.plan.codec
         self.kept: dict[str, Tensors] = {}
         self.used = 0
         self.stacks = Stacks(self.blobs, self.codec)

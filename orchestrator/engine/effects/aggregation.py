@@ -29,7 +29,7 @@ class Aggregation:
         self.state = context.state
         self.spec = context.plan.experiment.rounds
         self.admission = admission
-        self.protected = protected
+        self.protected = protected if protected and protected.sums else None
         keep_freed_memory()
 
     @one_thread()

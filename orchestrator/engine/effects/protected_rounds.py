@@ -72,6 +72,7 @@ class ProtectedRounds:
     """Connects the mechanism and the budget with the state of a run.
 
     only_replays: a masked run that is cancelled, or has lost its key holder, reads the stream only for its journal.
+    sums: it admits and adds the updates. Those of noisy steps are ordinary ones, unless they are masked.
     revealed: the clients whom the last merge has found in a sum from before a crash.
     """
 
@@ -84,7 +85,11 @@ class ProtectedRounds:
         runtime = context.runtime
         self.budget = plan.privacy_budget
         masked = plan.experiment.secure_aggregation
-        self.mechanism = Mechanism(plan.sealed_experiment, self.budget, lease.run, runtime.key_holder)
+        has_own_noise = plan.method.adds_own_noise(plan.experiment)
+        self.sums = bool(masked) or not has_own_noise
+        self.mechanism = Mechanism(
+            plan.sealed_experiment, self.budget, lease.run, runtime.key_holder, has_own_noise=has_own_noise
+        )
         self.only_replays = bool(masked) and _must_end(runtime, lease)
         if masked:
             require_key_holder(runtime, lease)
@@ -191,7 +196,7 @@ class ProtectedRounds:
         """What the method merges, and the server tensors that change. Raises MaskRefused."""
         updates = ((a.client, a.task_id, read(a)) for a in counted)
         server = self.context.model.server
-        if self.plan.experiment.privacy:
+        if self.mechanism.privacy:
             mean, changed = self.mechanism.step(updates, len(counted), form, server)
             return mean if self.mechanism.is_per_unit else self._discounted(mean, counted), changed
         if self.running_sum:
@@ -279,6 +284,6 @@ class ProtectedRounds:
             constants: dict[str, object] = {"constants": True} if self._sums_constants else {}
             return traffic | constants | (self.running_sum.facts if self.running_sum else {})
         most = max(map(self.state.ledger.participations, self.state.roster.sites))
-        if self.mechanism.is_per_unit:
+        if self.budget.spec.is_per_unit:
             most = max(most, min(self.state.version + 1, self.budget.participations))
         return traffic | {"privacy": self.budget.spent(most, self.protection().clip).model_dump()}

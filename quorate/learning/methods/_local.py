@@ -60,6 +60,8 @@ class LocalTraining(LocalMethod):
         self.adapter: Adapter = with_defaults(load("quorate.learning.adapters", params.adapter), Adapter)
         if not self.adapter.cached:
             self.traits = replace(self.traits, cached=False)
+        if self.learns_words or not self.adapter.cached:  # each image would need its own pass back through a tower
+            self.traits = replace(self.traits, noisy_steps=False)
 
     @property
     def has_auto_steps(self) -> bool:

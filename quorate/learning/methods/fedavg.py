@@ -28,7 +28,7 @@ class FedAvg(LocalTraining):
         "adapters other than the linear head are trained with AdamW instead of SGD",
         "with `auto_steps` each owner whitens the gradients of the linear head by its own features",
     )
-    traits = Traits(objectives=OBJECTIVES, standardised=True)
+    traits = Traits(objectives=OBJECTIVES, standardised=True, noisy_steps=True)
 
     class Params(Training):
         """The adapter, and how a client trains it."""

@@ -89,7 +89,7 @@ class FedClip(LocalMethod):
         "it trains one more gate on the embedding alone, for owners that took no part",
     )
     profile = MethodProfile(adapter="gate", has_narrow_gate=True, zero_shot_share=0.75, gains_by_restart=True)
-    traits = Traits(objectives=OBJECTIVES)
+    traits = Traits(objectives=OBJECTIVES, noisy_steps=True)
 
     class Params(AutoSteps):
         """A preset, and changes to it.

@@ -31,7 +31,7 @@ class FedProx(PenalisedTraining):
         "every owner trains all epochs; a slow owner's update is aggregated later, instead of being trained for less",
         "owners are drawn uniformly and weighted by images; the paper draws them by images and weights them equally",
     )
-    traits = Traits(objectives=OBJECTIVES, standardised=True)
+    traits = Traits(objectives=OBJECTIVES, standardised=True, noisy_steps=True)
     strengths = ("mu",)
 
     class Params(Penalised):

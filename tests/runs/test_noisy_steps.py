@@ -1,0 +1,90 @@
+"""Methods with noisy steps at a site, and in whole runs."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from quorate.compute.tensors import fingerprint, unpack
+from quorate.orchestrator.experiment.loader import plan
+from quorate.schemas.errors import ConfigError
+from quorate.workers.governance.ledger import Ledger
+from quorate.workers.privacy.protected_update import MASKED
+from tests.support.embedded import run
+from tests.support.noisy_steps import releases
+from tests.support.private_site import Hospital, folder
+from tests.support.small_runs import SYNC, small
+from tests.support.toys import TOY, paint
+from tests.support.worker_bench import CLASSES
+
+FEDAVG = {"name": "fedavg"}
+PRIVACY = {"epsilon": 8, "unit": "image"}
+
+
+@pytest.fixture(scope="module")
+def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return paint(tmp_path_factory.mktemp("images"))
+
+
+def answer(site: Hospital, base: int = 0) -> tuple[str, float]:
+    (result,) = site.bench.do(site.task(base)).results
+    sent = unpack(site.office.blobs.get(result.update))
+    assert result.metrics == {}
+    return fingerprint({MASKED: sent[MASKED]} if MASKED in sent else sent), result.weight
+
+
+@pytest.mark.parametrize("keys", [{}, {"secure_aggregation": True}, {"codec": {"name": "int8"}}], ids=str)
+def test_a_repeated_task_draws_no_noise_and_costs_nothing(tmp_path: Path, images: Path, keys: dict[str, Any]) -> None:
+    before, after = (Hospital(tmp_path, folder(images), name, method=FEDAVG, **keys) for name in ("w1", "w2"))
+    first = answer(before)
+    with releases() as drawn:
+        assert [answer(before), answer(after)] == [first, first]
+    assert not drawn
+    assert len({first, answer(after, 1), answer(after, 2)}) == 3
+    assert "beyond epsilon 3" in after.bench.fail(after.task(3)).message
+    (spent,) = Ledger(tmp_path / "private").spending().runs.values()
+    assert sum(spent.updates.values()) == pytest.approx(3 / after.noise**2)
+
+
+@pytest.mark.parametrize("masked", [False, True])
+def test_a_site_adds_all_the_noise_once(tmp_path: Path, images: Path, masked: bool) -> None:
+    site = Hospital(tmp_path, folder(images), method=FEDAVG, secure_aggregation=masked)
+    with releases() as drawn:
+        _, weight = answer(site)
+    assert sum(release.deviation**-2 for release in drawn) == pytest.approx(site.noise**-2)
+    assert weight == 1 if masked else weight != round(weight)
+
+
+def test_a_site_refuses_an_adapter_without_noisy_steps(tmp_path: Path, images: Path) -> None:
+    site = Hospital(tmp_path, folder(images), method=FEDAVG)
+    site.office.asked = site.office.asked.model_copy(update={"method": site.office.asked.method.model_copy(
+        update={"params": {"adapter": "lora"}})})  # fmt: skip
+    site.office.agree(CLASSES, TOY.fingerprint)
+    site.model = site.bench.model()
+    assert "noisy steps" in site.bench.fail(site.task()).message
+
+
+@pytest.mark.parametrize("method", ["promptfl", "lora", "ridge"])
+def test_a_plan_names_the_method_that_has_no_noisy_steps(images: Path, method: str) -> None:
+    with pytest.raises(ConfigError, match=f"method {method}"):
+        plan(small(images, method={"name": method}, privacy=PRIVACY))
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {"method": {"name": "fedclip"}},
+        pytest.param({"method": {"name": "fedprox"}, "secure_aggregation": True}, marks=pytest.mark.slow),
+        pytest.param(
+            {"method": FEDAVG, "aggregator": {"name": "median"}, "codec": {"name": "int8"}}, marks=pytest.mark.slow
+        ),
+    ],
+    ids=["fedclip", "masked", "median of compressed updates"],
+)
+def test_a_run_reports_the_epsilon_of_its_noisy_steps(tmp_path: Path, images: Path, keys: dict[str, Any]) -> None:
+    with releases() as drawn:
+        report = run(small(images, privacy=PRIVACY, **keys), tmp_path).report
+    assert (report.version, report.privacy.participations) == (SYNC["versions"], SYNC["versions"])
+    assert report.privacy.epsilon == pytest.approx(8, rel=1e-3)
+    of_each_owner = sum(release.deviation**-2 for release in drawn) / SYNC["in_flight"]
+    assert of_each_owner == pytest.approx(SYNC["versions"] / report.privacy.noise_multiplier**2)
