@@ -16,6 +16,20 @@ RUN_EPSILON, BUDGET = 8.0, 16.0
 Level = Literal["noise", "masks", "none"]
 """How a site protects what leaves it, from the highest level to the lowest."""
 
+WHAT_OTHERS_LEARN: dict[Level, str] = {
+    "noise": "Others learn rough statistics of this site, but little about any one patient or image.",
+    "masks": "Others see exact sums of three or more sites, which can show whether an image was used, and its label; "
+    "a later run without this site reveals its own sums.",
+    "none": "The coordinator sees this site's own updates, which show whether an image was used, and its label.",
+}
+"""A sentence on each level for the owner, from the highest level to the lowest."""
+
+_WHAT_LEAVES: dict[Level, str] = {
+    "noise": "only differentially private numbers leave",
+    "masks": "exact sums of three or more sites leave",
+    "none": "this site's own updates leave",
+}
+
 
 class Policy(Frozen):
     """Which runs a site works for, and what it tells them. By default it sends only differentially private numbers.
@@ -119,7 +133,7 @@ class Policy(Frozen):
         """The policy in a few short lines for its owner."""
         shared = ["a model of this site's images alone may go to other sites"] if self.share_own_model else []
         shared += ["masks need not hide the sums of labels that few owners record"] if self.share_lone_labels else []
-        return [*(list(self._rules()) or ["any run is allowed"]), *shared]
+        return [f"protection {self.level}, so {_WHAT_LEAVES[self.level]}", *self._rules(), *shared]
 
     def _rules(self) -> Iterator[str]:
         for name, allowed in (("methods", self.methods), ("backbones", self.backbones)):

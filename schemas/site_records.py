@@ -8,6 +8,7 @@ from pydantic import AwareDatetime, ConfigDict, Field
 from quorate.schemas.base import Frozen, Name, Sha256
 from quorate.schemas.experiment import Setting, StoredExperiment
 from quorate.schemas.messages import ClientResult, Count, Split
+from quorate.schemas.policy import Level
 from quorate.schemas.scores.untested import SiteTest
 
 Sent = Literal["description", "model", "update", "answer", "refusal", "failure", "images", "own_model"]
@@ -23,6 +24,7 @@ class SentRecord(Frozen):
     """One line of the ledger. It is written before the bytes leave, so it also stands for a transfer that failed.
 
     kind, version: of the task. method, experiment: its name and its hash; empty if the task could not be read.
+    protection: the site's level at that time. A stored line may lack it.
     to: the key in the object store, `stream`, or the URL of a black box. bytes, sha256: of exactly what was sent.
     epsilon: the budget of the whole run, in the lines that may spend of it. content: all that was sent except tensors.
     noise_multiplier, release: of a Gaussian release per image or group, and its id, which a repetition shares.
@@ -39,6 +41,7 @@ class SentRecord(Frozen):
     version: Count | None = None
     method: str = ""
     experiment: str = ""
+    protection: Level | None = Field(default=None, exclude_if=operator.not_)
     what: Sent
     to: str
     bytes: Count

@@ -1,29 +1,36 @@
-"""Starts the worker of a site: shows its policy first, and warns if it demands less than at the last start."""
+"""Starts the worker of a site. It shows the policy first, and waits while the owner has to choose or to confirm."""
 
-from collections.abc import Callable
-from contextlib import suppress
+import os
+import signal
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import click
 import structlog
 
 from quorate.infra import settings
+from quorate.infra.runtime import worker_key
+from quorate.infra.sites.events import HEARTBEAT_S, EventWriter
 from quorate.infra.terminal.formatting import path_text, plain, print_warning
-from quorate.schemas.errors import ConfigError
+from quorate.infra.terminal.host_commands import spelled
+from quorate.schemas.advice import Command, Flag, advise
+from quorate.schemas.errors import ConfigError, LedgerError
 from quorate.schemas.experiment import SiteData
-from quorate.workers.governance.demands import Demands, weakened
+from quorate.workers.execution.heartbeat import repeating
 from quorate.workers.governance.last_start import LastStart
-from quorate.workers.governance.site_file import read_site_file
+from quorate.workers.governance.site_file import SITE_FILE, read_site_file
 from quorate.workers.governance.summary import policy_rules
+
+POLL_S = 1.0
 
 log = structlog.get_logger()
 
 
 class SiteStart:
-    """One start of a site. Its warnings come again at each start, until a worker has run and was stopped in order.
-
-    as_log: write events of the log, for a program that reads every line as JSON.
-    """
+    """One start of a site. as_log: write events of the log, for a program that reads every line as JSON."""
 
     def __init__(self, name: str, file: Path, *, as_log: bool = False) -> None:
         self._name = name
@@ -31,44 +38,95 @@ class SiteStart:
         self._as_log = as_log
         self._record = LastStart(name, file.parent, settings.read().cache)
         self._shown: SiteData | None = None
+        self._was_stopped = False
 
     def show(self, *, with_policy: bool = True) -> None:
-        """Print the policy and the warnings, unless they were printed for the same file already."""
-        try:
+        """Print the policy, unless it was printed for the same file already, or still waits for its owner's choice."""
+        with suppress(ConfigError):  # the worker refuses to start, and says why
             site = read_site_file(self._file)
-            demands = Demands.of(site, self._file.parent)
-        except (ConfigError, OSError):
-            return  # the worker refuses to start, and says why
-        if site != self._shown:
-            self._shown = site
-            if with_policy:
+            if site != self._shown and with_policy and not self._record.lacks_choice(site):
                 self._print_policy(site)
-            self._compare(demands)
+            self._shown = site
 
-    def work(self, worker: Callable[..., int]) -> int:
-        """Run the worker, which takes the arguments of `celery_worker.main`, and return its exit status."""
-        self.show()  # the owner may have changed the file while the site was waiting
-        status = worker(pool=False, site=self._name, data=self._file)
-        if status == 0 and self._shown:
-            with suppress(OSError):
-                self._record.write([Demands.of(self._shown, self._file.parent)])
-        return status
+    def work(self, worker: Callable[..., int], on_look: Callable[[], None] = lambda: None) -> int:
+        """Run the worker, which takes the arguments of `celery_worker.main`, and return its exit status.
 
-    def _compare(self, demands: Demands) -> None:
-        name = path_text(self._file)
-        try:
-            starts = self._record.read()
-        except (OSError, ValueError):
-            self._warn(f"the record of the last start is damaged; check yourself that {name} has your whole policy")
+        Raises ConfigError, LedgerError.
+        """
+
+        def look() -> None:
+            self._stop_if_weakened()
+            on_look()
+
+        self._remember(self._wait_for_owner())
+        status = worker(pool=False, site=self._name, data=self._file, on_look=look)
+        with suppress(ConfigError, LedgerError, OSError):
+            self._record.follow_ledger(read_site_file(self._file))
+        return status or int(self._was_stopped)
+
+    def _wait_for_owner(self) -> SiteData:
+        """Return the site once nothing is left to ask. A service that exited instead would be restarted for ever."""
+        said = ""
+        with ExitStack() as waiting:
+            while question := self._question(site := read_site_file(self._file)):
+                if not said:
+                    waiting.enter_context(self._telling_coordinator())
+                if question != said:
+                    self._warn(said := question)
+                time.sleep(POLL_S)
+        self.show()
+        return site
+
+    def _question(self, site: SiteData) -> str:
+        """What the owner has to do first; empty if nothing. A terminal is asked at once."""
+        file = path_text(self._file)
+        if self._record.lacks_choice(site):
+            return advise(
+                "{} waits until its owner chooses a protection: noise, masks or none. Set policy.protection in {} or in"
+                " Helm's values, or PROTECTION for Compose, or start it with `{}`",
+                self._name, file, Command("join", Flag("protection", "LEVEL")),
+            )  # fmt: skip
+        changes = "; ".join(self._record.weakenings(site))
+        if not changes:
+            return ""
+        problem = f"{self._name} protects less than at its last start: {changes}"
+        if sys.stdin and sys.stdin.isatty() and sys.stderr.isatty() and not self._as_log:
+            self._confirm(site, problem)
+            return ""
+        data = Flag("data", self._file) if self._file != SITE_FILE else ""
+        command = Command("approve", Flag("changes"), self._name, data)
+        return advise("{}. It waits until its owner undoes that, or confirms it with `{}`", problem, command)
+
+    def _confirm(self, site: SiteData, problem: str) -> None:
+        print_warning(problem)
+        if not click.confirm("Start anyway?", err=True):
+            raise ConfigError(f"{self._name} has not started", hint="undo that change, and start it again")
+
+    @contextmanager
+    def _telling_coordinator(self) -> Iterator[None]:
+        """Only a site with a key has an inbox at its coordinator."""
+        if worker_key(self._name) is None:
+            yield
             return
-        changes = {key: change for earlier in starts for key, change in weakened(earlier, demands)}
-        for key, change in changes.items():
-            self._warn(f"{name} demands less than at the last start: {key} {change}")
+        events = EventWriter(settings.read().state_url, self._name, "waiting", "")
+        with repeating(lambda: events.send("worker-offline", waits_for_owner=True), HEARTBEAT_S):
+            yield
+
+    def _remember(self, site: SiteData) -> None:
         try:
-            self._record.write([*(earlier for earlier in starts if earlier != demands), demands])
+            self._record.accept(site)
         except OSError as e:
             cure = "let the site write to its folder or to QUORATE_CACHE"
             self._warn(f"cannot write {e.filename}: {e.strerror}. A weaker policy would go unnoticed, so {cure}")
+
+    def _stop_if_weakened(self) -> None:
+        """A new child process would read the weaker file, or take a new ledger for an unspent budget."""
+        with suppress(ConfigError, LedgerError, OSError):  # such a file or ledger fails the tasks
+            changes = self._record.follow_ledger(read_site_file(self._file))
+            if changes and not self._was_stopped:
+                self._was_stopped = True
+                self._warn(f"{self._name} stops, and asks its owner at its next start: {'; '.join(changes)}")
+                os.kill(os.getpid(), signal.SIGTERM)
 
     def _print_policy(self, site: SiteData) -> None:
         if self._as_log:
@@ -78,6 +136,6 @@ class SiteStart:
 
     def _warn(self, problem: str) -> None:
         if self._as_log:
-            log.warning("check the policy", problem=problem)
+            log.warning("check the policy", problem=spelled(problem))
         else:
             print_warning(problem)

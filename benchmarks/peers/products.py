@@ -153,7 +153,7 @@ class QuorateSites(Quorate):
     def start(self) -> None:
         super().start()
         site = self.folder / "site.yaml"
-        site.write_text(yaml.safe_dump(quorate_job.SITE), encoding="utf-8")
+        site.write_text(yaml.safe_dump(quorate_job.SITE | {"policy": {"protection": "none"}}), encoding="utf-8")
         for name in quorate_job.SITES:
             command = self.quorate("worker", "--site", name, "--data", str(site))
             self.clients.append(self.begin(name, *command).pid)

@@ -192,7 +192,7 @@ class Federation:
         if not folder.exists():
             folder.mkdir(parents=True)
             words.append(str(shutil.copy(self.folder / ".quorate/up/sites" / f"{name}.invitation", folder)))
-            words += [] if name == KEY_HOLDER else [str(self.images / name)]
+            words += [] if name == KEY_HOLDER else [str(self.images / name), "--protection=none"]
         env = self.env | env | {"QUORATE_PROXY": f"http://127.0.0.1:{self.line.port}" if name == self.troubled else ""}
         return start(f"{name}-{next(self._numbers)}", [*QUORATE, *words], self.root / "logs", env=env, cwd=folder)
 

@@ -46,6 +46,7 @@ services:
       QUORATE_CACHE: /site/cache
       HF_HOME: /site/cache/huggingface
       TORCH_HOME: /site/cache/torch
+      PROTECTION: ${PROTECTION:-} # noise, masks or none; a new site has noise
       QUORATE_WEIGHTS: /weights
       QUORATE_DEVICE: ${QUORATE_DEVICE:-auto}
       QUORATE_LOG: ${QUORATE_LOG:-warning}

@@ -37,6 +37,7 @@ class SiteEvent(Speaker, frozen=True):
     """One of Celery's events. worker: the part of its name after the @. uuid, args, runtime: of a task.
 
     cause, is_late: of a failed task, as in `TaskFailed`. Celery's own `exception` may name a path, and is not read.
+    waits_for_owner: the site starts no worker until its owner has chosen or confirmed its protection.
     """
 
     type: Literal[
@@ -54,6 +55,7 @@ class SiteEvent(Speaker, frozen=True):
     runtime: Number | None = None
     cause: Cause = ""
     is_late: bool = False
+    waits_for_owner: bool = False
 
     @property
     def model(self) -> str:

@@ -17,10 +17,13 @@ from quorate.infra.state_store.redis_state import client, key
 from quorate.infra.state_store.state import HUNG, claim_name, hang_beat
 from quorate.infra.state_store.stream import position
 
+WAITING_S = 30.0
+"""A site that waits for its owner counts as offline when it has not said so for this long."""
+
 
 @dataclass(frozen=True)
 class SiteStatus:
-    """state: `online`, `offline`, `hung`, `invited` before it joins, or `unknown` unless Redis works.
+    """state: `online`, `offline`, `hung`, `invited` before it joins, `waiting` for its owner, or `unknown` without Redis.
 
     silent_s: seconds since its last event.
     version, device: empty if unknown. waiting: tasks in its queue. keys: valid ones.
@@ -70,14 +73,17 @@ def _looked_up(known: SiteStatus, member: Member, state: Any, bus: Any) -> SiteS
     is_online = bool(state.exists(key(claim_name(name), "lease")))
     id, event = _last_event(state, inbox(name, EVENTS))
     _, received = _last_event(state, inbox(name, MODEL))
+    silent_s = max(0.0, state.time()[0] - position(id)[0] / 1000) if id else None
     if is_online:
         presence = "hung" if state.get(key(HUNG, "beat", hang_beat(name))) else "online"
+    elif event and event.waits_for_owner and (silent_s or 0.0) < WAITING_S:
+        presence = "waiting"
     else:
         presence = "offline" if member.has_joined else "invited"
     return replace(
         known,
         state=presence,
-        silent_s=max(0.0, state.time()[0] - position(id)[0] / 1000) if id else None,
+        silent_s=silent_s,
         version=event.version if event else "",
         device=event.device if event else "",
         waiting=int(bus.llen(KEYS + queue(name))),

@@ -13,6 +13,7 @@ HERE = "this site"
 """Who has to act, as a site's own commands say it."""
 
 RESTART = "restart the site, whose worker hangs"
+CHOOSE = "choose or confirm the protection of the site, as its log says"
 
 Kind = Literal["absence", "approval", "disk", "failure", "refusal", "upgrade"]
 

@@ -1,7 +1,7 @@
 """Writes the file of `quorate init`. If one is there, it keeps a copy and says what is gone."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -14,10 +14,13 @@ from quorate.infra.disk.user_files import is_read_only, keep_copy, rewrite
 from quorate.infra.formats.text_encoding import decode
 from quorate.infra.formats.yaml_edits import YamlText
 from quorate.infra.formats.yaml_files import read_mapping
-from quorate.infra.terminal.formatting import path_text, print_note, print_warning
+from quorate.infra.terminal.formatting import listed, path_text, print_note, print_warning
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, SiteData
+from quorate.schemas.policy import WHAT_OTHERS_LEARN, Level, Policy
+from quorate.workers.governance.site_edits import policy_entry, with_classes, with_level, written
 from quorate.workers.governance.site_file import is_site_file, read_site_file
+from quorate.workers.governance.summary import class_warnings
 
 
 def write_file(target: Path, text: str) -> None:
@@ -29,18 +32,46 @@ def write_file(target: Path, text: str) -> None:
         target.write_text(text, encoding="utf-8")
 
 
-def write_site_file(target: Path, text: str) -> None:
-    """Write a new site file, or only the `data` of this text into an old one. Raises ConfigError."""
+def write_site_file(target: Path, text: str, level: Level | None, classes: Sequence[str]) -> None:
+    """Write a new site file, or the `data` of this text and a named level into an old one. Raises ConfigError."""
     if (edited := _with_new_data(target, text)) is None:
-        write_file(target, text)
-        return
-    _replace(target, edited.encoded())
-    if kept := [key for key in edited.main_keys() if key != "data"]:
-        choosing.echo(f"replaced only `data` in {path_text(target)}, and kept {', '.join(dict.fromkeys(kept))}")
+        new = YamlText(str(target), text + policy_entry(level or Policy().level))
+        write_file(target, _with_list(new, classes).text)
+    else:
+        _update(target, edited, level, classes)
     try:
-        read_site_file(target)
+        site = read_site_file(target)
     except ConfigError as e:
         print_warning(f"the lines that were kept have a mistake: {e}")
+        return
+    if site.policy.is_chosen:
+        choosing.echo(f"protection {site.policy.level}: {WHAT_OTHERS_LEARN[site.policy.level]}")
+    if site.classes:
+        choosing.echo(f"these names of classes may leave: {listed(site.classes, len(site.classes))}")
+    for warning in class_warnings(site, classes):
+        print_warning(warning)
+
+
+def _update(target: Path, old: YamlText, level: Level | None, classes: Sequence[str]) -> None:
+    """old: with the new `data`."""
+    new = with_level(old, level) if level else old
+    changed = ["data", *(["policy.protection"] if new != old else [])]
+    with suppress(ConfigError):  # a mistake in the other lines, which the caller reports
+        if (listing := _with_list(new, classes)) != new:
+            new, changed = listing, [*changed, "classes"]
+    _replace(target, new.encoded())
+    if kept := [key for key in dict.fromkeys(new.main_keys()) if key not in changed]:
+        replaced = ", ".join(f"`{key}`" for key in changed)
+        choosing.echo(f"replaced only {replaced} in {path_text(target)}, and kept {', '.join(kept)}")
+
+
+def _with_list(file: YamlText, found: Sequence[str]) -> YamlText:
+    """The owner's list stays, unless it has none of these classes: it is then from another reading of the images."""
+    own = written(file, "classes")
+    is_outdated = own is None or (isinstance(own, list) and own and set(map(str, own)).isdisjoint(found))
+    if not (found and is_outdated):
+        return file
+    return with_classes(replace(file, text=CLASSES_COMMENT.sub("", file.text)), found)
 
 
 def _with_new_data(target: Path, text: str) -> YamlText | None:

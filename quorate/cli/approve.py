@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING
 import click
 import yaml
 
-from quorate.cli.options import SITE
+from quorate.cli.options import SITE, SiteName
 from quorate.infra import settings
+from quorate.infra.disk.files import os_errors
 from quorate.infra.plugins import about
 from quorate.infra.terminal import formatting
 from quorate.infra.terminal.formatting import ago, echo, listed, one_line, print_lines, print_warning
@@ -23,6 +24,7 @@ from quorate.schemas.privacy import unit_word
 from quorate.schemas.site_records import ApprovalRequest
 from quorate.workers.governance import _exposure
 from quorate.workers.governance.approvals import SHOWN, Approvals, terms_of
+from quorate.workers.governance.last_start import LastStart
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.refusal_cost import refusal_cost
 from quorate.workers.governance.site_file import SITE_FILE, read_site_file
@@ -37,17 +39,27 @@ if TYPE_CHECKING:
 @click.option("--yes", is_flag=True, help="Approve or refuse without asking.")
 @click.option("--refuse", is_flag=True, help="Take no part. The coordinator is told, and stops waiting.")
 @click.option("--revoke", is_flag=True, help="Take an approval or a refusal back.")
+@click.option("--changes", metavar="SITE", type=SiteName(), help="Confirm that this site protects less than before.")
 @SITE
-def approve(experiment: str | None, yes: bool, revoke: bool, site: Path | None, refuse: bool = False) -> None:
+def approve(
+    experiment: str | None, *, yes: bool, revoke: bool, site: Path | None, refuse: bool, changes: str | None
+) -> None:
     """List the experiments that wait for this site, or show that of RUN or HASH and approve or refuse it.
 
     Experiments wait only if site.yaml has `policy: {approve: true}`. The worker needs no restart. A waiting run
     learns of your answer within 30 seconds. Use the HASH if several experiments have had the same run name.
 
     A refusal covers the experiment with and without `use_all_labels`, until you approve one of the two.
+
+    A site that has lost its ledger, or whose policy is weaker than at its last start, waits for --changes.
     """
     if refuse and revoke:
         raise ConfigError("--refuse cannot be combined with --revoke")
+    if changes and (experiment or refuse or revoke):
+        raise ConfigError("--changes is about the site, and not about an experiment", hint="combine it only with --yes")
+    if changes:
+        _confirm_changes(changes, site or SITE_FILE, is_sure=yes)
+        return
     here = read_site_file(site)
     approvals = Approvals(here.private)
     if experiment is None:
@@ -78,7 +90,7 @@ def approve(experiment: str | None, yes: bool, revoke: bool, site: Path | None, 
     _warn_of_weak_units(request.experiment, site or SITE_FILE)
     if not yes:
         _warn_of_refusing(here.private)
-    if yes or _is_confirmed(sha256):
+    if yes or _is_confirmed(f"Approve experiment {sha256[:SHOWN]}?", "the experiment is not approved"):
         approvals.approve(sha256)
         click.echo(f"approved {sha256[:SHOWN]}: the site works for it from the next task on")
     else:
@@ -99,6 +111,24 @@ def _refuse(approvals: Approvals, sha256: str, cost: str, *, is_sure: bool) -> N
         return
     approvals.refuse(sha256)
     click.echo(f"refused {sha256[:SHOWN]}: the coordinator is told when its run next asks this site")
+
+
+def _confirm_changes(name: str, file: Path, *, is_sure: bool) -> None:
+    here, record = read_site_file(file), LastStart(name, file.parent, settings.read().cache)
+    if not record.exists:
+        raise ConfigError(f"no site {name} has started with {file}", hint="type the command that its log shows")
+    if record.lacks_choice(here):
+        raise ConfigError(f"{name} has no protection yet", hint=f"set policy.protection in {file}")
+    if not (changes := record.weakenings(here)):
+        click.echo(f"{name} protects no less than at its last start")
+        return
+    echo(formatting.plain("\n- ".join([f"{name} protects less than at its last start:", *changes])))
+    if is_sure or _is_confirmed("Confirm that?", "the changes are not confirmed"):
+        with os_errors(ConfigError, "cannot record the confirmation"):
+            record.accept(here)
+        click.echo(f"confirmed: if {name} is waiting, it starts now")
+    else:
+        click.echo("nothing has changed")
 
 
 def _print_list(approvals: Approvals, *, is_required: bool) -> None:
@@ -221,9 +251,9 @@ def _training_images(site: Path, uses_all_labels: bool) -> list[int]:
     return [len(owner.parts.train) for owner in clients]
 
 
-def _is_confirmed(sha256: str) -> bool:
+def _is_confirmed(question: str, otherwise: str) -> bool:
     try:
-        return click.confirm(f"Approve experiment {sha256[:SHOWN]}?")
+        return click.confirm(question)
     except click.Abort:
         click.echo()
-        raise ConfigError("the experiment is not approved", hint="answer y, or add --yes") from None
+        raise ConfigError(otherwise, hint="answer y, or add --yes") from None

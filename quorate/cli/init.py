@@ -9,7 +9,7 @@ import click
 from quorate.api.starting_message import print_starting
 from quorate.cli import choosing
 from quorate.cli._reading_options import READING, take_choices
-from quorate.cli.options import FILE, promise
+from quorate.cli.options import FILE, PROTECTION, promise
 from quorate.infra.disk.file_status import exists, is_dir
 from quorate.schemas.errors import ConfigError
 
@@ -54,6 +54,7 @@ identical files, and among up to 3,000 images or 200 MB also pictures that were 
 @click.option("--to", type=FILE, metavar="FILE.yaml", help="The new file, instead of one called like IMAGES.")
 @click.option("--force", is_flag=True, help="Replace the file, and keep a copy. With --site, replace only `data`.")
 @click.option("--site", is_flag=True, help="Write site.yaml, for an owner who joins the runs of others.")
+@PROTECTION
 @click.option("--choose", is_flag=True, help="Ask which field has which role.")
 @click.option("--fields", is_flag=True, help="List the fields that --role can name.")
 @READING
@@ -74,6 +75,9 @@ def init(
 
     In the folder of a coordinator, leave out IMAGES: joint.yaml is then written for the sites that have joined.
     """
+    level = options.pop("protection")
+    if level and not site:
+        raise ConfigError("only a site has a protection", hint="add --site, or give a run --epsilon")
     named = {name: options.pop(name) for name in ("method", "backbone", "epsilon", "public", "test")}
     if images is None and any((site, choose, fields, named["test"], *options.values())):
         raise ConfigError("IMAGES is missing", hint="name a folder of images, or a table of labels")
@@ -93,7 +97,7 @@ def init(
     _check_target(target, force=force or only_lists, is_site=site)
     if not only_lists:
         promise(target)
-    file = NewFile(images, target, training, is_site=site)
+    file = NewFile(images, target, training, is_site=site, level=level)
     proposal = file.propose(choices, choose=choose, fields=fields)
     if only_lists:
         choosing.echo(f"{target} stays as it is; to replace it, add --force")
@@ -113,7 +117,7 @@ def _training(
     if site and test:
         raise ConfigError("only a simulation has a central test set", hint="leave out --test with --site")
     if site and epsilon is not None:
-        hint = f"for the budget of all runs, add `policy: {{epsilon: {epsilon:g}, accounting: exact}}` to site.yaml"
+        hint = f"for the budget of all runs, add `epsilon: {epsilon:g}` to the `policy` in site.yaml"
         raise ConfigError("the coordinator chooses the epsilon of a run", hint=hint)
     if choose and not choosing.is_terminal():
         raise ConfigError("--choose needs a terminal", hint="give the roles with --role ROLE=FIELD")

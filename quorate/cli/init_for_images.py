@@ -20,6 +20,7 @@ from quorate.infra.disk.file_status import path_from
 from quorate.infra.terminal.formatting import counted, echo, plain, print_error
 from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.policy import Level
 from quorate.use.labelled.source import Labelled
 from quorate.use.review.checked import unused_corrections
 
@@ -28,12 +29,13 @@ _MOST_ERRORS = 10
 
 @dataclass(frozen=True)
 class NewFile:
-    """The experiment, or the site's file, that is to be written for some images."""
+    """The experiment, or the site's file, that is to be written for some images. level: that of a site, if named."""
 
     images: Path
     target: Path
     training: Training
     is_site: bool
+    level: Level | None = None
 
     def propose(self, choices: Choices, *, choose: bool, fields: bool) -> Proposal:
         """Read the images, and print what was found. choose: ask for the roles. Raises DataError."""
@@ -52,7 +54,10 @@ class NewFile:
         file = plain(str(self.target))
         if proposal.confirmation:
             confirmation_page.write_confirmation(proposal.confirmation, run_name(self.images), page)
-        (write_site_file if self.is_site else write_file)(self.target, proposal.text)
+        if self.is_site:
+            write_site_file(self.target, proposal.text, self.level, proposal.owners.classes)
+        else:
+            write_file(self.target, proposal.text)
         classes = counted(len(proposal.owners.classes), "class") if proposal.owners.classes else "captions"
         click.echo(f"\nwrote {plain(str(self.target))}: {counted(len(proposal.owners.clients), 'owner')}, {classes}")
         choosing.echo(f"look at {page}")

@@ -10,8 +10,9 @@ from pathlib import Path
 import click
 
 from quorate.api.findings import Findings
-from quorate.cli.options import FILE
+from quorate.cli.options import FILE, PROTECTION
 from quorate.cli.owner_terminal import KeyHolderTeller, SiteTeller, choose_log_level
+from quorate.cli.site_choices import SiteChoices
 from quorate.infra import logs, settings
 from quorate.infra.access.worker_stores import SiteState
 from quorate.infra.clock import poll
@@ -29,8 +30,11 @@ from quorate.infra.terminal.formatting import echo, print_note, print_warning
 from quorate.reports.screen import Step
 from quorate.schemas.advice import Command, Flag, advise, has_flag
 from quorate.schemas.errors import BusError, ConfigError, DataError, StoreUnavailable
+from quorate.schemas.policy import Level, Policy
 from quorate.workers import celery_worker
-from quorate.workers.governance.site_file import SITE_FILE
+from quorate.workers.governance.last_start import LastStart
+from quorate.workers.governance.site_edits import policy_entry
+from quorate.workers.governance.site_file import SITE_FILE, read_site_file
 from quorate.workers.site_start import SiteStart
 
 RETRY_S = 2.0
@@ -41,14 +45,19 @@ _LIMITS = f"`policy` in {SITE_FILE} limits what runs may ask"
 @click.command()
 @click.argument("invitation", type=FILE, required=False)
 @click.argument("images", type=FILE, required=False)
+@PROTECTION
+@click.option("--yes", is_flag=True, help="Ask nothing, and confirm the classes found, unless site.yaml lists some.")
 @click.option("--health", is_flag=True, help="Start nothing; exit with 0 if this site is online, and no task hangs.")
 @click.option("-v", "--verbose", is_flag=True, help="Show the whole log, and at the first start all findings.")
-def join(invitation: Path | None, images: Path | None, health: bool, verbose: bool = False) -> None:
+def join(
+    invitation: Path | None, images: Path | None, *, protection: Level | None, yes: bool, health: bool, verbose: bool
+) -> None:
     """Join a federation with an INVITATION and a folder or table of IMAGES, and work until Ctrl-C.
 
-    It checks the connection and the images, and writes site.yaml unless there is one. The current folder then holds
-    the site's credentials, ledger and models. Later, `quorate join` alone starts the site again. Each start shows
-    the policy, and warns if it demands less than at the last one.
+    It checks the connection and the images, and writes site.yaml unless there is one. In a terminal, it first asks for
+    the site's protection, and whether the names of its classes may leave. The current folder then holds the site's
+    credentials, ledger and models. Later, `quorate join` alone starts the site again. Each start shows the policy. A
+    site that protects less than at its last start, or has lost its ledger, waits until you confirm that.
 
     It prints a line when a run begins, needs approval, pauses or ends. A terminal shows only the warnings and errors of
     the log, unless you add --verbose or set QUORATE_LOG. A file or a pipe gets the whole log, as JSON.
@@ -58,9 +67,13 @@ def join(invitation: Path | None, images: Path | None, health: bool, verbose: bo
     if health:
         sys.exit(_print_health(_joined()))
     has_joined = joining.stored_credentials() is not None
-    credentials = _credentials(invitation, images, verbose=verbose) if invitation else _joined()
+    choices = SiteChoices(SITE_FILE, protection, is_sure=yes)
+    credentials = _credentials(invitation, images, choices, verbose=verbose) if invitation else _joined()
+    _check_role(credentials, choices)
     start = SiteStart(credentials.site, SITE_FILE)
     if credentials.role == "site":
+        record = LastStart(credentials.site, SITE_FILE.parent, settings.read().cache)
+        choices.settle(is_open=has_joined and record.lacks_choice(read_site_file(SITE_FILE)))
         start.show(with_policy=has_joined)  # the first screen has it
     _wait_for_coordinator(credentials)
     os.environ.update(credentials.environment())
@@ -80,7 +93,7 @@ def _work(credentials: Invitation, start: SiteStart) -> None:
     """Raises StoreUnavailable and BusError only while it starts. Later it waits by itself."""
     if credentials.role == "key-holder":
         return _hold_keys(credentials)
-    sys.exit(start.work(partial(celery_worker.main, on_look=SiteTeller(SITE_FILE))))
+    sys.exit(start.work(celery_worker.main, SiteTeller(SITE_FILE)))
 
 
 def _joined() -> Invitation:
@@ -89,14 +102,19 @@ def _joined() -> Invitation:
     return credentials
 
 
-def _credentials(file: Path, images: Path | None, *, verbose: bool) -> Invitation:
+def _check_role(invitation: Invitation, choices: SiteChoices) -> None:
+    if choices.level and invitation.role == "key-holder":
+        raise ConfigError("a key holder has no images to protect", hint="leave out " + Flag("protection"))
+
+
+def _credentials(file: Path, images: Path | None, choices: SiteChoices, *, verbose: bool) -> Invitation:
     """A service names its invitation at every start, even if that was deleted or replaced after the site had joined."""
     earlier = joining.stored_credentials()
     if earlier and not exists(file):
         print_warning(f"there is no file {file}, so {earlier.site} keeps its credentials")
         return earlier
     try:
-        return _accept(read_invitation(file), images, verbose=verbose)
+        return _accept(read_invitation(file), images, choices, verbose=verbose)
     except joining.KeyRefused:
         if earlier is None:
             raise
@@ -104,19 +122,20 @@ def _credentials(file: Path, images: Path | None, *, verbose: bool) -> Invitatio
         return earlier
 
 
-def _accept(invitation: Invitation, images: Path | None, *, verbose: bool = False) -> Invitation:
+def _accept(invitation: Invitation, images: Path | None, choices: SiteChoices, *, verbose: bool) -> Invitation:
     """The site's own credentials. An invitation is used up only after all checks have passed."""
     if (earlier := joining.stored_credentials()) and earlier.site != invitation.site:
         raise ConfigError(f"this folder belongs to {earlier.site}", hint=f"use another folder for {invitation.site}")
     if images and invitation.role == "key-holder":
         raise ConfigError("a key holder has no images", hint=f"run {join_command(invitation.site, invitation.role)}")
+    _check_role(invitation, choices)
     if images and exists(SITE_FILE):
         _check_same_images(images)
     if own := joining.own_credentials(invitation):
         return own
     joining.check_connection(invitation)
     if invitation.role == "site":
-        _check_data(invitation, images, verbose=verbose)
+        _check_data(invitation, images, choices, verbose=verbose)
     return joining.accept(invitation)
 
 
@@ -129,7 +148,7 @@ def _check_same_images(images: Path) -> None:
         raise ConfigError(f"{SITE_FILE} exists, and names other images than {images}", hint=hint)
 
 
-def _check_data(invitation: Invitation, images: Path | None, *, verbose: bool) -> None:
+def _check_data(invitation: Invitation, images: Path | None, choices: SiteChoices, *, verbose: bool) -> None:
     """Print what the site has and what would leave it. Exits if the data have problems."""
     if not (images or exists(SITE_FILE)):
         raise ConfigError("a new site needs its images", hint=f"run {join_command(invitation.site, 'site')}")
@@ -140,6 +159,7 @@ def _check_data(invitation: Invitation, images: Path | None, *, verbose: bool) -
     findings = Findings(holds_facts=not verbose)
     if images and not exists(SITE_FILE, follow_symlinks=False):  # a broken link may have led to a policy
         _write_site_file(images, findings)
+    choices.settle(is_open=joining.stored_credentials() is None)
     check_site(read_site(SITE_FILE), settings.read(), findings)
     findings.warnings = list(dict.fromkeys(findings.warnings))  # the check repeats some of the reading's
     if status := findings.print_all(f"the images are in order; {_LIMITS}") if verbose else _print_screen(findings):
@@ -165,7 +185,7 @@ def _write_site_file(images: Path, findings: Findings) -> None:
     page = page_beside(SITE_FILE)
     if proposal.confirmation:
         write_confirmation(proposal.confirmation, run_name(images), page)
-    write_whole(SITE_FILE, proposal.text.encode())
+    write_whole(SITE_FILE, (proposal.text + policy_entry(Policy().level)).encode())
     echo(
         advise(
             "wrote {}; look at {}, and correct it with `{}`",

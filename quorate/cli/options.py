@@ -4,7 +4,7 @@ import os
 from collections.abc import Callable, Container
 from functools import reduce
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, TypeVar, get_args
 
 import click
 from pydantic import TypeAdapter, ValidationError
@@ -13,6 +13,7 @@ from quorate.infra import settings
 from quorate.infra.terminal.formatting import path_text, print_warning
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.schemas.base import TypedName
+from quorate.schemas.policy import Level
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -28,6 +29,14 @@ class SiteName(click.ParamType[str]):
             return TypeAdapter(TypedName).validate_python(value)
         except ValidationError:
             self.fail(f"{value!r} cannot name a site: use letters, digits, _ . and -, 64 at most", param, ctx)
+
+
+class LevelName(click.Choice[str]):
+    """A level of protection. Compose passes an empty word for a variable that is not set."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        """The level, or None."""
+        return super().convert(value, param, ctx) if value else None
 
 
 class ExperimentFile(click.Path):
@@ -110,6 +119,10 @@ SITE = click.option(
     metavar="SITE.YAML",
     callback=_with_weights_beside,
     help="At a site: its file.  [default: site.yaml]",
+)
+LEVEL = LevelName(get_args(Level))
+PROTECTION = click.option(
+    "--protection", type=LEVEL, help="What may leave a site. It goes into site.yaml.  [default for a new site: noise]"
 )
 WEIGHTS = click.option(
     "--weights", type=FILE, help="The weights of the backbone, if they are not where the run had them."

@@ -26,8 +26,8 @@ from quorate.schemas.errors import ConfigError
 def worker(pool: bool, site: str | None, site_file: Path | None, verbose: bool = False) -> None:
     """Start a worker: for simulations, or for one site with its own data.
 
-    A site logs its policy at each start, and warns if it demands less than at the last one. It prints a line when a run
-    begins, needs approval, pauses or ends.
+    A site logs its policy at each start. If it protects less than at the last one, it waits until its owner confirms
+    that. It prints a line when a run begins, needs approval, pauses or ends.
 
     It takes a task only when one of its processes is free. An idle worker frees the GPU memory of its batches after two
     seconds, and that of its backbones after ten minutes. CUDA's own memory stays in use until the worker stops.

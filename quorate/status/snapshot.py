@@ -16,7 +16,7 @@ from quorate.infra.sites._classes import announced_terms
 from quorate.infra.sites._expiry import expiry_warning
 from quorate.infra.sites._moves import move_warning
 from quorate.infra.sites.status import SiteStatus, site_statuses
-from quorate.orchestrator.monitoring.actions import RESTART, Action
+from quorate.orchestrator.monitoring.actions import CHOOSE, RESTART, Action
 from quorate.orchestrator.service.overview import actions_here
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.outages import TRANSIENT
@@ -40,7 +40,7 @@ ENDED_S = 30.0
 """What is known of a run that has ended this long ago is kept for as long."""
 GRIDS = 8
 """The most running runs that get a grid."""
-CURES = {"offline": "start the site", "hung": RESTART, "invited": "join with the invitation"}
+CURES = {"offline": "start the site", "hung": RESTART, "waiting": CHOOSE, "invited": "join with the invitation"}
 """By the state of a site, what its owner has to do before it can work."""
 
 

@@ -343,6 +343,7 @@ def test_a_site_in_a_container_joins_through_the_gateway_and_gets_a_model(public
     operator = ("exec", "-T", "orchestrator")
     compose(*operator, "quorate", "site", "invite", "north")
     compose("cp", "orchestrator:/keys/sites/north.invitation", str(public / "site.invitation"))
+    compose("run", "--rm", "-T", "site", "quorate", "init", "/images", "--site")  # it confirms the classes
     compose("up", "--detach", "--no-build", "site")
     while not re.search(r"north +online", compose(*operator, "quorate", "site", "list")):
         assert inspected(containers("site"))[0]["RestartCount"] == 0, compose("logs", "--no-color", "site")
@@ -355,7 +356,7 @@ def test_a_site_in_a_container_joins_through_the_gateway_and_gets_a_model(public
     compose("up", "--detach", "--no-build", "--wait", "flower", timeout_s=300)
     assert ">online<" in live_page(flower_password(), 'data-owner="north"')
     assert "north is online" in compose("exec", "-T", "site", "quorate", "join", "--health")
-    assert "joint" in compose("exec", "-T", "site", "quorate", "ledger")
+    assert re.search(r"(?m)^joint .* noise ", compose("exec", "-T", "site", "quorate", "ledger"))
     assert not inspected(containers("site"))[0]["HostConfig"]["PortBindings"]
 
 

@@ -51,6 +51,7 @@ PAUSED, HEALTHY, KILLED = SITES.values()
 VERSIONS = 28 if PHOTOS else 84
 """The faults need 12 versions, and the run goes on while the test looks. Rounds on icons are short."""
 BACKBONE = "" if PHOTOS else "--backbone small"
+NONE = "PROTECTION=none"
 
 
 def start(options: str, variables: str = "", *up_options: str) -> None:
@@ -76,7 +77,7 @@ def two_owners() -> Iterator[None]:
         assert "DATA is not set" in paste("docker compose run --rm owners", check=False), "it builds the image"
     paste(f"DATA={shlex.quote(DATA.name)} docker compose up --no-start")
     assert str(DATA) in json.dumps(inspected(containers("init"))[0]["Mounts"])
-    start(f"--method fedclip {BACKBONE}" if PHOTOS else f"--method ridge {BACKBONE}")
+    start(f"--method fedclip {BACKBONE}" if PHOTOS else f"--method ridge {BACKBONE}", NONE)
     first, *others = os.environ.get("COMPOSE_FILE", "compose.yaml").split(":")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("COMPOSE_FILE", ":".join((first, "compose.owners.yaml", *others)))
@@ -87,6 +88,7 @@ def two_owners() -> Iterator[None]:
 def test_two_commands_train_with_a_site_for_each_owner(two_owners: None) -> None:
     report = report_of(DATA.name.replace(" ", "-"))
     assert report["status"] == "finished" and set(report["ledger"]) == {PAUSED, HEALTHY}
+    assert "protection: none" in run("docker", "exec", site(PAUSED), "cat", "site.yaml")
     assert (CLONE / "compose.owners.yaml").stat().st_uid == USER[0]
     assert len(logs(f"site-{PAUSED}", "gateway", "relay").splitlines()) < 4
 
@@ -148,7 +150,7 @@ def after_faults(two_owners: None) -> dict[str, Any]:
     text += f"rounds: {json.dumps(rounds)}\nevaluate: {{every: {VERSIONS // 14}}}\n"
     (CLONE / "experiments/faults.yaml").write_text(text)
     before = containers(f"site-{PAUSED.lower()}")
-    start("", "EXPERIMENT=experiments/faults.yaml")
+    start("", f"{NONE} EXPERIMENT=experiments/faults.yaml")
     assert containers(f"site-{PAUSED.lower()}") == before
     wait_for_versions("faults", 3)
     run("docker", "pause", site(PAUSED))

@@ -31,7 +31,7 @@ FILL = {
 }
 """North has class folders, and south has them in a part of its claim. East has a table, which only its group reads."""
 VALUES = {
-    "south": {"images": {"existingClaim": "images", "subPath": "cartoon"}, "policy": {}},
+    "south": {"images": {"existingClaim": "images", "subPath": "cartoon"}, "policy": {"protection": "none"}},
     "east": {
         "images": {"existingClaim": "images", "path": "labels.csv"},
         "policy": {"masks": True},
@@ -274,9 +274,9 @@ def test_a_site_takes_a_new_invitation(federation):
 
 def test_a_site_with_a_mistake_in_its_policy_stops_until_an_upgrade_mends_it(federation):
     south = federation.sites["south"]
-    federation.install("south", policy={"methods": ["logistik"]})
+    federation.install("south", policy={"protection": "none", "methods": ["logistik"]})
     eventually(lambda: "logistik" in json.dumps(pod(south).get("status")), "the pod's status names the mistake")
-    federation.install("south", policy={"methods": ["logistic"]})
+    federation.install("south", policy={"protection": "none", "methods": ["logistic"]})
     await_rollout(south)
 
 

@@ -1,6 +1,7 @@
 """What the chart of a site renders and refuses. test_federation.py runs it."""
 
 import json
+from typing import get_args
 
 import pytest
 import yaml
@@ -10,7 +11,7 @@ from quorate.cli.app import COMMANDS
 from quorate.cli.compose.site_pod import Pod
 from quorate.infra.terminal.host_commands import HostCommands
 from quorate.schemas.experiment import SiteData
-from quorate.schemas.policy import Policy
+from quorate.schemas.policy import Level, Policy
 from tests.kubernetes.cluster import CHARTS
 from tests.kubernetes.rendering import containers, of_kind, pods, variables
 
@@ -49,7 +50,17 @@ def test_data_in_the_values_replace_the_reading(helm):
 def test_the_schema_knows_the_keys_of_site_yaml():
     keys = json.loads((CHARTS / CHART / "values.schema.json").read_text())["properties"]
     assert keys["policy"]["properties"].keys() == Policy.model_fields.keys() | {"split_numbers"}  # it has no effect
+    for key in ("unit", "accounting"):
+        assert tuple(keys["policy"]["properties"][key]["enum"]) == get_args(Policy.model_fields[key].annotation)
     assert keys["siteYaml"]["properties"].keys() == SiteData.model_fields.keys() - {"policy", "key_holder", "private"}
+
+
+def test_the_level_is_one_word_and_a_site_without_it_gets_no_lower_one(helm):
+    bare = {"images": SITE["images"]}
+    assert Policy(**given_to_pod(helm.render(CHART, bare)).site["policy"]).level == "noise"
+    for level in get_args(Level):
+        typed = helm.render(CHART, bare, "--set", f"policy.protection={level}")
+        assert given_to_pod(typed).site["policy"] == {"protection": level}
 
 
 def test_a_new_policy_replaces_the_pod(helm):
@@ -131,7 +142,7 @@ def test_advice_runs_the_commands_of_the_site_in_its_pod_and_leaves_those_of_the
     ("values", "named"),
     [
         ({"policy": {}}, "images.existingClaim"),
-        ({"images": SITE["images"]}, "`policy`"),
+        (SITE | {"policy": {"protection": "some"}}, "protection"),
         (SITE | {"policy": None}, "policy"),
         (SITE | {"policy": {"mask": True}}, "mask"),
         (SITE | {"policy": {"masks": "false"}}, "masks"),

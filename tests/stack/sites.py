@@ -26,7 +26,7 @@ def start_site(name: str, folder: Path, env: Mapping[str, str], more_yaml: str =
     if not own.exists():
         paint(own / "images", domains=("flat",))
         site = {"data": {"name": "folder", "params": {"root": "images"}}, "plugins": ["tests.support.toys:ToyBackbone"]}
-        (own / "site.yaml").write_text(yaml.safe_dump(site) + more_yaml)
+        (own / "site.yaml").write_text(yaml.safe_dump(site | {"policy": {"protection": "none"}}) + more_yaml)
     (own / "worker.log").unlink(missing_ok=True)
     env = {"PYTHONPATH": str(ROOT), **env, "QUORATE_CACHE": str(own / "cache")}
     return start("worker", [*CLI, "worker", "--site", name, "--data", "site.yaml"], own, env=env, cwd=own)

@@ -31,7 +31,8 @@ def consortium(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Coordinator
             for name in (*FOUR, "keys"):
                 found.hand_over(f"{name}.invitation", name)
                 if name != "keys":
-                    site = {"data": {"params": {"root": f"../images/{name}"}}, "policy": {"approve": name == "south"}}
+                    policy = {"protection": "none", "approve": name == "south"}
+                    site = {"data": {"params": {"root": f"../images/{name}"}}, "policy": policy}
                     (found.root / name / "site.yaml").write_text(json.dumps(site))
                 found.keep_running(f"quorate join {name}.invitation", name)
             for child in found.children:

@@ -77,7 +77,7 @@ class Federation:
     def start_site(self, name: str, env: dict[str, str], ready: str, *words: str) -> None:
         own = self.folder / name
         paint(own / "images", domains=("flat" if name == "north" else "noisy",))
-        site = {"data": {"params": {"root": "images"}}, "plugins": [BACKBONE, TOLD]}
+        site = {"data": {"params": {"root": "images"}}, "plugins": [BACKBONE, TOLD], "policy": {"protection": "none"}}
         (own / "site.yaml").write_text(yaml.safe_dump(site))
         if not env:
             shutil.copy(self.keys / f"sites/{name}.invitation", own)

@@ -84,7 +84,7 @@ def coordinator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Coordinato
             found.hand_over("north.invitation", "north")
             found.hand_over("keys.invitation", "keys")
             write_site_images(found.root / "north/images")
-            north = found.keep_running("quorate join north.invitation images", "north")
+            north = found.keep_running("quorate join north.invitation images --protection none", "north")
             ready(found.keep_running("quorate join keys.invitation", "keys"), "is connected")
             found.type("quorate site invite absent")
             ready(north)
@@ -100,7 +100,9 @@ def after_a_run(coordinator: Coordinator) -> Coordinator:
     coordinator.type("quorate site add west")
     coordinator.hand_over("west.env", "west")
     write_site_images(coordinator.root / "west/images", seed=1)
-    (coordinator.root / "west/site.yaml").write_text("data: {name: folder, params: {root: images}}\n")
+    (coordinator.root / "west/site.yaml").write_text(
+        "data: {name: folder, params: {root: images}}\npolicy: {protection: none}\n"
+    )
     env = f"export SSL_CERT_FILE={coordinator.keys / 'gateway/ca.pem'}; . ./west.env"
     ready(coordinator.keep_running(f"{env} && quorate worker --site west --data site.yaml", "west"))
     (coordinator.root / "coordinator/joint.yaml").write_text(EXPERIMENT)
@@ -393,7 +395,7 @@ def south(coordinator: Coordinator, monkeypatch: pytest.MonkeyPatch) -> Child:
     write_site_images(coordinator.root / "south/images", seed=2)
     with monkeypatch.context() as patched:
         patched.setenv("QUORATE_HEARTBEAT", str(coordinator.root / "south/heartbeat"))
-        child = coordinator.keep_running("quorate join south.invitation images", "south")
+        child = coordinator.keep_running("quorate join south.invitation images --protection none", "south")
     ready(child)
     return child
 

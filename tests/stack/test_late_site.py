@@ -27,7 +27,7 @@ def _worker(name: str, domains: tuple[str, ...], folder: Path, env: dict[str, st
     paint(folder / name / "images", domains=domains)
     data = {"name": "folder", "params": {"root": "images"}, "hold_out": [domains[-1]]}
     described = {"data": data, "private": "kept", "plugins": ["tests.support.toys:ToyBackbone"]}
-    (folder / name / "site.yaml").write_text(yaml.safe_dump(described))
+    (folder / name / "site.yaml").write_text(yaml.safe_dump(described | {"policy": {"protection": "none"}}))
     command = [*CLI, "worker", "--site", name, "--data", str(folder / name / "site.yaml")]
     own = {k: v for k, v in env.items() if "S3" not in k and "BLOBS" not in k}
     return start(f"site-{name}", command, folder, env={**own, "QUORATE_CACHE": str(folder / name / "cache")})

@@ -46,7 +46,8 @@ class Federation:
     def start_site(self, name: str) -> None:
         (folder := self.root / name).mkdir(exist_ok=True)
         site = {"data": {"params": {"root": str(self.images)}}, "private": "private", "plugins": [BACKBONE, METHOD]}
-        (folder / "site.yaml").write_text(yaml.safe_dump(site | {"policy": {"approve": name == "east"}}))
+        policy = {"protection": "none", "approve": name == "east"}
+        (folder / "site.yaml").write_text(yaml.safe_dump(site | {"policy": policy}))
         env = read_environment(self.root / f".quorate/up/sites/{name}.env")
         command = [sys.executable, "-m", "quorate", "worker", "--site", name, "--data", "site.yaml"]
         (folder / "worker.log").unlink(missing_ok=True)

@@ -44,7 +44,8 @@ def test_a_submitted_run_waits_for_its_sites_and_its_service(
 
     def site(name: str) -> Child:
         described = {"data": {"params": {"root": str(images / name)}}, "private": name, "plugins": [BACKBONE]}
-        (tmp_path / f"{name}.yaml").write_text(yaml.safe_dump(described | {"policy": {"approve": name == "north"}}))
+        policy = {"protection": "none", "approve": name == "north"}
+        (tmp_path / f"{name}.yaml").write_text(yaml.safe_dump(described | {"policy": policy}))
         return begin(name, "ready", "worker", "--site", name, "--data", f"{name}.yaml")
 
     def without_settings(*arguments: str) -> str:

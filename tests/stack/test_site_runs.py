@@ -34,7 +34,8 @@ def sites(redis_server: Redis, s3_server: S3, tmp_path: Path) -> Iterator[dict[s
         folder = folders[name] = tmp_path / f"secret-place-of-{name}"
         paint(folder / "images", domains=domains)
         described = {"data": {"name": "folder", "params": {"root": "images"}}, "private": "kept",
-                     "plugins": ["tests.support.toys:ToyBackbone"], "policy": {"share_own_model": True}}  # fmt: skip
+                     "plugins": ["tests.support.toys:ToyBackbone"],
+                     "policy": {"protection": "none", "share_own_model": True}}  # fmt: skip
         (folder / "site.yaml").write_text(yaml.safe_dump(described))
         command = [*CLI, "worker", "--site", name, "--data", str(folder / "site.yaml")]
         children.append(start(f"site-{name}", command, tmp_path, env={**env, "QUORATE_CACHE": str(folder / "cache")}))

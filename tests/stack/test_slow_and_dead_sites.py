@@ -38,7 +38,7 @@ class Sites:
 
     def worker(self, name, **how):
         site = {"data": {"params": {"root": str(self.images / name)}}, "private": name, "plugins": [BACKBONE, METHOD]}
-        (self.folder / f"{name}.yaml").write_text(yaml.safe_dump(site))
+        (self.folder / f"{name}.yaml").write_text(yaml.safe_dump(site | {"policy": {"protection": "none"}}))
         child = self.command("worker", "--site", name, "--data", f"{name}.yaml", **how)
         wait_for(lambda: '"event": "ready"' in child.log.read_text(), child, WITHIN_S)
         return child

@@ -17,7 +17,7 @@ from quorate.infra.local.child_process import wait_for
 from quorate.infra.local.free_ports import free_port
 from quorate.infra.local.local_servers import minio, valkey
 from tests.stack.processes import Process
-from tests.stack.servers import needed, needs_haproxy
+from tests.stack.servers import eventually, needed, needs_haproxy
 from tests.support.fork_server import run, start
 from tests.support.site_images import write_site_images
 from tests.support.toys import paint
@@ -138,8 +138,14 @@ def test_a_run_of_0_7_outlasts_the_upgrade_of_its_coordinator_and_of_its_site(
     assert re.search(r"(?s)north .* 0\.7\.0 .*to do at north: upgrade", coordinator.type("site", "list"))
 
     north.source = ROOT
-    site = north.keep_running("join")
+    site = until(north.keep_running("join"), "waits until its owner chooses")
+    eventually(
+        lambda: re.search(r"(?s)north +waiting .*to do at north: choose", coordinator.type("site", "list")),
+        "it says why",
+    )
     coordinator.type("submit", "--resume", "joint")
+    with (north.folder / "site.yaml").open("a") as file:
+        file.write("policy: {protection: none}\n")
     report = json.loads(coordinator.type("watch", "joint", "--json"))
     assert (report["status"], report["version"]) == ("finished", VERSIONS)
     assert report["ledger"]["north"]["accepted"] == VERSIONS

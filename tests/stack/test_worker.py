@@ -397,6 +397,7 @@ def test_a_site_serves_its_own_queue_with_its_own_data(stack: Stack, tmp_path: P
     paint(tmp_path / "own", domains=("ward",))
     (tmp_path / "site.yaml").write_text(
         "data: {name: folder, params: {root: own}}\nplugins: ['tests.support.toys:ToyBackbone']\n"
+        "policy: {protection: none}\n"
     )
     worker = stack.worker("--site", "clinic", "--data", str(tmp_path / "site.yaml"))
     entry = stack.answer(stack.send(stack.describe(experiment()), site="clinic"))

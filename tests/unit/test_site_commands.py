@@ -20,10 +20,13 @@ from quorate.infra.sites import gateway, joining
 from quorate.infra.sites.address import PublicAddress
 from quorate.infra.sites.certificates import check_certificate, private_certificate
 from quorate.infra.sites.invitation import Invitation, read_invitation
+from quorate.orchestrator.experiment.privacy_price import rough_cost
 from quorate.schemas.base import digest
 from quorate.schemas.disclosure import DISCLOSURES, MOST_REVEALING, Kind, disclosures
 from quorate.schemas.errors import QuorateError
-from quorate.schemas.policy import Policy
+from quorate.schemas.policy import WHAT_OTHERS_LEARN, Policy
+from quorate.workers.governance.site_file import read_site_file
+from quorate.workers.governance.summary import class_warnings
 from tests.support.site_images import write_site_images
 
 BUS, STATE = "redis://127.0.0.1:1/0", "redis://127.0.0.1:1/1"
@@ -162,6 +165,113 @@ def worker(monkeypatch: pytest.MonkeyPatch) -> MagicMock:
     return main
 
 
+@pytest.fixture
+def told(monkeypatch: pytest.MonkeyPatch) -> MagicMock:
+    """What a site that waits for its owner sends to the coordinator. It then gets Ctrl-C."""
+    monkeypatch.setattr("quorate.workers.site_start.time", MagicMock(**{"sleep.side_effect": KeyboardInterrupt}))
+    monkeypatch.setattr("quorate.workers.site_start.EventWriter", writer := MagicMock())
+    return writer().send
+
+
+def in_terminal(answers: str, *words: str) -> Result:
+    with patch("quorate.cli.choosing.is_terminal", return_value=True):
+        return CliRunner().invoke(cli, words, input=answers, catch_exceptions=False)
+
+
+def chosen() -> tuple[str | None, tuple[str, ...] | None]:
+    """The level and the classes in site.yaml."""
+    site = read_site_file()
+    return site.policy.protection, site.classes
+
+
+def classes_found() -> tuple[str, ...]:
+    return tuple(sorted(os.listdir("images")))
+
+
+def test_a_terminal_is_shown_three_levels_and_the_price_and_is_asked_once(
+    coordinator: Coordinator, worker: MagicMock
+) -> None:
+    said = " ".join(in_terminal("\ny\n", "join", "north.invitation", "images").stderr.split())
+    assert all(sentence in said for sentence in WHAT_OTHERS_LEARN.values())
+    images = len(list(Path("images").glob("*/*")))
+    assert f"{images} images" in said and f"{rough_cost(images, len(classes_found()))} points" in said
+    assert chosen() == ("noise", classes_found()) and ", ".join(classes_found()) in said
+    assert in_terminal("", "join", "north.invitation", "images").exit_code == 0 and worker.call_count == 2
+
+
+@pytest.mark.parametrize(
+    ("answers", "level"), [("maybe\nmasks\n", "masks"), ("none\n", "none"), ("noise\nn\n", "noise")]
+)
+def test_other_answers_confirm_no_classes(
+    coordinator: Coordinator, worker: MagicMock, answers: str, level: str
+) -> None:
+    assert in_terminal(answers, "join", "north.invitation", "images").exit_code == 0
+    assert chosen() == (level, None)
+
+
+def test_a_site_whose_owner_does_not_answer_has_not_joined(coordinator: Coordinator, worker: MagicMock) -> None:
+    assert in_terminal("", "join", "north.invitation", "images").exit_code
+    assert coordinator.north.is_invitation and not worker.called
+
+
+def test_without_a_terminal_only_yes_confirms_classes_and_it_never_widens_a_list(
+    coordinator: Coordinator, worker: MagicMock
+) -> None:
+    quorate("join", "north.invitation", "images", "--protection=")
+    assert chosen() == ("noise", None)
+    (warning,) = class_warnings(read_site_file(), found := classes_found())
+    assert "join --yes" in warning and found[0] in warning
+    quorate("join", "--yes")
+    assert chosen() == ("noise", found) and not list(class_warnings(read_site_file(), found))
+    shutil.copytree(f"images/{found[0]}", "images/smith")
+    quorate("join", "--yes")
+    assert chosen() == ("noise", found) and "smith" in next(class_warnings(read_site_file(), classes_found()))
+
+
+def test_an_old_site_waits_and_tells_its_coordinator_until_its_owner_chooses(
+    coordinator: Coordinator, worker: MagicMock, told: MagicMock
+) -> None:
+    Path("site.yaml").write_text(text := "# ours\ndata: {params: {root: images}}\npolicy: {min_count: 2}  # why\n")
+    quorate("join", "north.invitation")
+    record = Path(".quorate/last-start-north.json")
+    record.write_text(record.read_text().replace('"protection":"noise",', ""))
+    assert "--protection" in quorate("join").stderr and told.called and worker.call_count == 1
+    assert in_terminal("none\n", "join").exit_code == 0 and worker.call_count == 2
+    assert Path("site.yaml").read_text().replace('"protection": "none", ', "") == text
+
+
+def test_a_service_that_names_a_lower_level_than_its_site_has_waits_for_the_owner(
+    coordinator: Coordinator, worker: MagicMock, told: MagicMock
+) -> None:
+    quorate("join", "north.invitation", "images", "--protection", "none")
+    quorate("join", "--protection", "noise")
+    assert chosen()[0] == "noise" and worker.call_count == 2
+    assert "approve --changes north" in quorate("join", "--protection", "none").stderr and worker.call_count == 2
+
+
+def test_the_word_never_changes_what_a_written_budget_means(coordinator: Coordinator, worker: MagicMock) -> None:
+    Path("site.yaml").write_text(text := "data: {params: {root: images}}\npolicy: {epsilon: 3}\n")
+    with pytest.raises(QuorateError, match="epsilon"):
+        quorate("join", "north.invitation", "--protection", "none")
+    quorate("join", "north.invitation", "--protection", "noise")
+    assert Path("site.yaml").read_text() == text
+
+
+def test_init_writes_and_shows_both_choices_and_keeps_them_with_force() -> None:
+    write_site_images(Path("images"))
+    said = quorate("init", "images", "--site").stdout
+    assert chosen() == ("noise", found := classes_found()) and f"leave: {', '.join(found)}" in said
+    Path("site.yaml").write_text(f"data: {{params: {{root: gone}}}}\nclasses: [{found[0]}]\npolicy:\n  approve: true\n")
+    assert found[1] in quorate("init", "images", "--site", "--force").stderr
+    assert chosen() == (None, found[:1])
+    quorate("init", "images", "--site", "--force", "--protection", "masks")
+    assert chosen() == ("masks", found[:1]) and read_site_file().policy.approve
+    quorate("init", "images", "--site", "--force", "--rename", f"{found[0]}=no")
+    assert chosen() == ("masks", tuple(sorted(["no", *found[1:]])))
+    with pytest.raises(QuorateError, match="--site"):
+        quorate("init", "images", "--protection", "none")
+
+
 def test_a_site_joins_once_with_secrets_of_its_own_and_starts_again_with_them(
     coordinator: Coordinator, worker: MagicMock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -209,20 +319,22 @@ def test_join_writes_a_relative_path_only_for_images_in_the_folder_of_the_site(
 def test_the_first_screen_of_join_is_short_and_has_each_kind_that_can_leave(
     coordinator: Coordinator, worker: MagicMock
 ) -> None:
-    before = quorate("join", "north.invitation", "images").output.partition("north is connected")[0]
+    before = quorate("join", "north.invitation", "images", "--protection", "none").output.partition(
+        "north is connected"
+    )[0]
     said = " ".join(before.split())
     assert len(before.splitlines()) <= 24 and len(before.split()) < 250
-    assert all(row.kind and row.kind in said for row in disclosures(MOST_REVEALING, Policy()))
+    assert all(row.kind and row.kind in said for row in disclosures(MOST_REVEALING, Policy(protection="none")))
     assert "whether an image was trained on" in said and "quorate check site.yaml --verbose" in said
 
 
 def test_join_with_verbose_lists_all_that_can_leave(coordinator: Coordinator, worker: MagicMock) -> None:
-    said = quorate("join", "north.invitation", "images", "--verbose").stdout
-    assert all(str(row) in said for row in disclosures(MOST_REVEALING, Policy()))
+    said = quorate("join", "north.invitation", "images", "--verbose", "--protection", "none").stdout
+    assert all(str(row) in said for row in disclosures(MOST_REVEALING, Policy(protection="none")))
 
 
 def test_the_first_screen_of_join_follows_the_policy(coordinator: Coordinator, worker: MagicMock) -> None:
-    policy = "{share_own_model: true, cross_validation: false, per_class: false}"
+    policy = "{protection: none, share_own_model: true, cross_validation: false, per_class: false}"
     Path("site.yaml").write_text(f"data: {{params: {{root: images}}}}\npolicy: {policy}\n")
     said = " ".join(quorate("join", "north.invitation").stdout.split())
     assert Kind.OWN_MODEL in said and Kind.UPDATES in said and all(row.kind for row in DISCLOSURES)
@@ -230,38 +342,38 @@ def test_the_first_screen_of_join_follows_the_policy(coordinator: Coordinator, w
 
 
 @pytest.mark.slow
-def test_an_enrolled_site_without_a_policy_is_not_said_to_allow_any_run(
-    coordinator: Coordinator, worker: MagicMock
-) -> None:
+def test_an_enrolled_site_without_a_policy_is_said_to_add_noise(coordinator: Coordinator, worker: MagicMock) -> None:
     enrolment = {"public_key": "a" * 64, "tokens": {"north": "b" * 64}}
     Path("site.yaml").write_text(f"data: {{params: {{root: images}}}}\nkey_holder: {enrolment}\n")
     for words in (["check", "site.yaml"], ["check", "site.yaml", "--verbose"], ["join", "north.invitation"]):
         said = quorate(*words).stdout
-        assert "enrolled" in said and "any run is allowed" not in said
+        assert "enrolled" in said and "protection noise" in said
 
 
 @pytest.mark.slow
-def test_join_shows_the_policy_once_at_each_start_and_warns_before_it_connects(
-    coordinator: Coordinator, worker: MagicMock, monkeypatch: pytest.MonkeyPatch
+def test_join_shows_the_policy_once_at_each_start_and_waits_if_it_is_weaker(
+    coordinator: Coordinator, worker: MagicMock, told: MagicMock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     Path("site.yaml").write_text("data: {params: {root: images}}\npolicy: {masks: true}\n")
     for words in (["north.invitation"], ["north.invitation"], []):
-        assert quorate("join", *words).stdout.count("Policy: only masked updates leave") == 1
+        assert quorate("join", *words).stdout.count("Policy: protection masks") == 1
     Path("site.yaml").unlink()
-    quorate("init", "images", "--site")
+    quorate("init", "images", "--site", "--protection", "none")
     monkeypatch.setattr(joining, "is_online", lambda _: True)
     monkeypatch.setattr(joining, "is_hung", lambda _: False)
     assert "policy" not in quorate("join", "--health").output.lower()
     monkeypatch.setattr(joining, "is_hung", lambda _: True)
     assert quorate("join", "--health").exit_code == 1
-    with patch.object(joining, "check_connection", side_effect=KeyboardInterrupt):
-        assert "policy.masks was true" in quorate("join").stderr
     done = quorate("join")
-    assert done.stderr.count("policy.masks was true") == 1 and "Policy: any run is allowed" in done.stdout
-    assert not quorate("join").stderr
+    assert done.stderr.count("policy.masks was true") == 1 and "Policy: protection none" in done.stdout
+    assert worker.call_count == 3 and told.call_args.kwargs == {"waits_for_owner": True}
+    quorate("approve", "--changes", "north", "--yes")
+    assert not quorate("join").stderr and worker.call_count == 4
 
 
-def test_join_notices_a_policy_that_was_weakened_while_it_waited(coordinator: Coordinator, worker: MagicMock) -> None:
+def test_join_notices_a_policy_that_was_weakened_while_it_waited(
+    coordinator: Coordinator, worker: MagicMock, told: MagicMock
+) -> None:
     data = "data: {params: {root: images}}\n"
     Path("site.yaml").write_text(f"{data}policy: {{approve: true}}\n")
     quorate("join", "north.invitation")

@@ -4,15 +4,21 @@ import json
 from collections.abc import Callable, Iterator
 from operator import attrgetter
 from pathlib import Path
-from typing import Self
+from typing import Self, get_args
 
-from quorate.infra.disk.file_status import is_file, resolve
+from pydantic import model_validator
+
+from quorate.infra.disk.file_status import resolve
 from quorate.schemas.base import Frozen
 from quorate.schemas.experiment import SiteData
-from quorate.schemas.policy import Policy
+from quorate.schemas.migrations import last_start
+from quorate.schemas.policy import Level, Policy
 from quorate.workers.governance.ledger import Ledger
 
 Names = tuple[str, ...] | None
+
+_UNITS = ("group", "auto", "image")
+"""From the strictest to the weakest."""
 
 
 class KeyHolderDemand(Frozen):
@@ -25,32 +31,41 @@ class KeyHolderDemand(Frozen):
 class Demands(Frozen):
     """The keys of a site.yaml that protect the site.
 
-    private: relative if it is in the site's folder, which may move. has_ledger: whether the ledger there has a line.
+    policy: it names its level, unless the record is from before there were levels.
+    private: relative if it is in the site's folder, which may move. ledger_bytes: the size of the ledger there.
     """
 
     policy: Policy
     key_holder: KeyHolderDemand | None
     private: str
-    has_ledger: bool
+    ledger_bytes: int
     plugins: tuple[str, ...]
     endpoints: tuple[str, ...]
     share_domains: bool
+    classes: Names
+
+    @model_validator(mode="before")
+    @classmethod
+    def _migrate(cls, values: object) -> object:
+        return last_start.demands(values)
 
     @classmethod
     def of(cls, site: SiteData, folder: Path) -> Self:
-        """Return those of the site whose file is in this folder. Raises OSError."""
+        """Return those of the site whose file is in this folder. Raises LedgerError."""
         private = resolve(site.private)
         folder = resolve(folder)
-        ledger = Ledger(private).path
+        level = site.policy.level
+        shares = site.policy.share_own_model and level == "none"
         enrolment = site.key_holder
         return cls(
-            policy=site.policy,
+            policy=site.policy.model_copy(update={"protection": level, "share_own_model": shares}),
             key_holder=KeyHolderDemand(**enrolment.model_dump(exclude={"tokens"})) if enrolment else None,
             private=str(private.relative_to(folder) if private.is_relative_to(folder) else private),
-            has_ledger=is_file(ledger) and ledger.stat().st_size > 0,
+            ledger_bytes=Ledger(private).size(),
             plugins=site.plugins,
             endpoints=site.endpoints,
             share_domains=site.share_domains,
+            classes=site.classes,
         )
 
 
@@ -60,17 +75,29 @@ def _allows_more(old: Names, new: Names) -> bool:
 
 
 def _both_have_budgets(old: Policy, new: Policy) -> bool:
-    return bool(old.epsilon and new.epsilon)
+    return bool(old.is_chosen and old.epsilon and new.epsilon)
+
+
+def _is_lower(order: tuple[str, ...], old: str, new: str) -> bool:
+    return order.index(new) > order.index(old)
+
+
+def _has_more_classes(old: Demands, new: Demands) -> bool:
+    """The first list is itself the owner's confirmation. Without a list, the site trains on any class of a run."""
+    if old.classes is None or new.policy.level != "noise":
+        return False
+    return new.classes is None or not set(new.classes) <= set(old.classes)
 
 
 POLICY_IS_WEAKER: dict[str, Callable[[Policy, Policy], bool]] = {
+    "protection": lambda old, new: old.is_chosen and _is_lower(get_args(Level), old.level, new.level),
     "methods": lambda old, new: _allows_more(old.methods, new.methods),
     "backbones": lambda old, new: _allows_more(old.backbones, new.backbones),
     "masks": lambda old, new: old.masks and not new.needs_masks,
     "same_members": lambda old, new: old.same_members and not new.same_members,
-    "epsilon": lambda old, new: old.epsilon is not None and (new.epsilon is None or new.epsilon > old.epsilon),
+    "epsilon": lambda old, new: _both_have_budgets(old, new) and (new.epsilon or 0) > (old.epsilon or 0),
     "delta": lambda old, new: _both_have_budgets(old, new) and new.delta > old.delta,
-    "unit": lambda old, new: (old.unit, new.unit) == ("group", "image"),
+    "unit": lambda old, new: _both_have_budgets(old, new) and _is_lower(_UNITS, old.unit, new.unit),
     "accounting": lambda old, new: _both_have_budgets(old, new) and old.accounting != new.accounting == "exact",
     "per_class": lambda old, new: new.per_class and not old.per_class,
     "min_count": lambda old, new: new.min_count < old.min_count,
@@ -86,6 +113,7 @@ _SITE_IS_WEAKER: dict[str, Callable[[Demands, Demands], bool]] = {
     "plugins": lambda old, new: not set(new.plugins) <= set(old.plugins),
     "endpoints": lambda old, new: not set(new.endpoints) <= set(old.endpoints),
     "share_domains": lambda old, new: new.share_domains and not old.share_domains,
+    "classes": _has_more_classes,
 }
 
 
@@ -101,9 +129,10 @@ def weakened(old: Demands, new: Demands) -> Iterator[tuple[str, str]]:
     for key in keys:
         yield key, _change(key, old, new)
     if new.private != old.private:
-        yield "private", f"{_change('private', old, new)}; the spent budget counts only if the ledger has moved too"
-    elif old.has_ledger and not new.has_ledger:
-        yield "private", "had a ledger, and now has none; restore it, or the site forgets its spent budget"
+        yield "private", _change("private", old, new)
+    if new.ledger_bytes < old.ledger_bytes:
+        loss = "has lost lines" if new.ledger_bytes else "is gone"
+        yield "the ledger", f"{loss}, so the site would forget what it has spent"
 
 
 def _change(key: str, old: Demands, new: Demands) -> str:

@@ -228,6 +228,7 @@ class Gate:
 
     def _line(self, what: Sent, to: str, data: bytes, **more: Any) -> SentRecord:
         sent = {"what": what, "to": to, "bytes": len(data), "sha256": digest(data)}
+        sent["protection"] = self.site.policy.level
         return SentRecord.model_validate({"time": datetime.now(UTC), **self._facts, **sent, **more})
 
     def _record(self, what: Sent, to: str, data: bytes, **more: Any) -> None:

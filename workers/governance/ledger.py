@@ -6,7 +6,7 @@ readers skip it and the next writer removes it.
 
 import os
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import BinaryIO
@@ -48,6 +48,11 @@ class Ledger:
         """Create the file if there is none, and so find out whether it can be written."""
         with self._locked():
             pass
+
+    def size(self) -> int:
+        """The bytes of its complete lines; 0 if there is no file. It never shrinks, unless lines are lost."""
+        with self._reading() as file:
+            return _complete_size(file) if file else 0
 
     def append(self, record: SentRecord, check: Callable[[], None] = lambda: None) -> None:
         """Add a line and wait for the disk. check: may raise instead; no other process writes in between."""
@@ -103,10 +108,20 @@ class Ledger:
         return self._spending
 
     def _lines(self, start: int) -> Iterator[bytes]:
-        explained = os_errors(LedgerError, "cannot read the ledger", hint=f"it is {self.path}")
-        with explained, suppress(FileNotFoundError), open_regular(self.path) as file:
-            file.seek(start)
-            yield from (line for line in file if line.endswith(b"\n"))
+        with self._reading() as file:
+            if start > (_complete_size(file) if file else 0):
+                raise LedgerError("the ledger has lost lines", hint="restore it, and restart the site")
+            if file:
+                file.seek(start)
+                yield from (line for line in file if line.endswith(b"\n"))
+
+    @contextmanager
+    def _reading(self) -> Iterator[BinaryIO | None]:
+        with os_errors(LedgerError, "cannot read the ledger", hint=f"it is {self.path}"), ExitStack() as opened:
+            file = None
+            with suppress(FileNotFoundError):
+                file = opened.enter_context(open_regular(self.path))
+            yield file
 
     @contextmanager
     def _locked(self) -> Iterator[BinaryIO]:
@@ -138,9 +153,13 @@ def _create(path: Path) -> None:
 
 
 def _drop_incomplete_line(file: BinaryIO) -> None:
-    size = end = os.fstat(file.fileno()).st_size
+    if (end := _complete_size(file)) < os.fstat(file.fileno()).st_size:
+        file.truncate(end)
+
+
+def _complete_size(file: BinaryIO) -> int:
+    end = os.fstat(file.fileno()).st_size
     while end and os.pread(file.fileno(), 1, end - 1) != b"\n":
         start = max(0, end - BLOCK)
         end = start + os.pread(file.fileno(), end - start, start).rfind(b"\n") + 1
-    if end < size:
-        file.truncate(end)
+    return end

@@ -1,8 +1,11 @@
 """What an experiment asks of a site and what would leave, in five lines for its owner; and its policy in one."""
 
+from collections.abc import Iterator, Sequence
+
+from quorate.infra.terminal.formatting import listed
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import canonical
 from quorate.schemas.experiment import Experiment, SiteData
-from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import keeps_scores, unit_word
 from quorate.schemas.site_records import ApprovalRequest
 
@@ -33,9 +36,23 @@ def policy_lines(site: SiteData) -> list[str]:
     """The policy, and what an enrolment adds to it."""
     rules = site.policy.lines()
     if site.key_holder:
-        rules = [rule for rule in rules if rule not in Policy().lines()]
         rules.append(f"enrolled: only masked updates leave, for sums of {site.key_holder.threshold} or more")
     return rules
+
+
+def class_warnings(site: SiteData, found: Sequence[str]) -> Iterator[str]:
+    """Yield which of the classes in the data the site does not name, because its owner has not confirmed them."""
+    unlisted = [name for name in found if name not in (site.classes or ())]
+    if site.policy.level != "noise" or not unlisted:
+        return
+    where = "under `classes` in site.yaml (with Helm: siteYaml.classes)"
+    if site.classes is None:
+        yield advise(
+            "this site names no class until its owner confirms {}: start it with `{}`, or list them {}",
+            listed(unlisted), Command("join", Flag("yes")), where,
+        )  # fmt: skip
+    else:
+        yield f"runs leave out the images of {listed(unlisted)}, until these are listed {where}"
 
 
 def _task(experiment: Experiment, site: SiteData) -> str:

@@ -19,6 +19,7 @@ from quorate.pixels.folder_walk import SYSTEM_FILES
 from quorate.schemas.advice import joined
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.names import unknown_names
+from quorate.workers.governance.site_file import read_site_file
 
 LONGEST_NAME = 40
 """With a prefix, the name of a site is also that of a service and a volume."""
@@ -89,7 +90,9 @@ def check_images(data: Path, on_host: str, owner: OwnerFolder, reading: Sequence
     try:
         with tempfile.TemporaryDirectory() as scratch:
             lines = proposal.init(str(folder), "--site", "--to", f"{scratch}/site.yaml", *reading).splitlines()
+            classes = read_site_file(Path(scratch, "site.yaml")).classes
     except DataError as e:
         message, cure = e.message.replace(str(folder), shown), f"if it is no owner, move it out of {on_host}"
         raise DataError(f"owner {owner.folder}: {message}", hint=joined("; ", filter(None, (e.hint, cure)))) from None
-    return [f"{lines[0]} in {shown}", *(line for line in lines[1:] if line.startswith("warning"))]
+    names = [f"these names of classes leave it: {listed(classes, len(classes))}"] if classes else []
+    return [f"{lines[0]} in {shown}", *names, *(line for line in lines[1:] if line.startswith("warning"))]

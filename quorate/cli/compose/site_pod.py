@@ -156,6 +156,7 @@ def _init(reading: Reading) -> None:
             e.hint += "; put such options into the value `images.options`"
         raise
     print_note("options such as --role go into the value `images.options`")
+    print_note("the value `policy` replaces that protection, and `siteYaml.classes` that list")
 
 
 def _require_readable(reading: Reading) -> None:

@@ -14,6 +14,8 @@ from quorate.infra import logs, settings
 from quorate.infra.disk.file_status import exists
 from quorate.infra.disk.files import write_whole
 from quorate.infra.formats.yaml_edits import YamlText
+from quorate.schemas.policy import Level
+from quorate.workers.governance.site_edits import save, with_classes
 from quorate.workers.governance.site_file import SITE_FILE
 
 INVITATION = "site.invitation"
@@ -34,7 +36,7 @@ def invite(sites: Sequence[str], folders: Path) -> None:
             write_whole(folders / site / INVITATION, invitation.read_bytes())
 
 
-def join(invitation: Path, images: Path, host_folder: str, options: str) -> NoReturn:
+def join(invitation: Path, images: Path, host_folder: str, options: str, level: Level | None = None) -> NoReturn:
     """Become `quorate join` when invited. Another folder or other options replace the `data` of site.yaml."""
     read_as = f"{host_folder}\n{options}".encode()
     proposal.require_readable(images, host_folder)
@@ -43,11 +45,21 @@ def join(invitation: Path, images: Path, host_folder: str, options: str) -> NoRe
             YamlText.read(SITE_FILE).main_keys()  # raises for broken YAML, or the site would start without its policy
         proposal.init(str(images), "--site", *proposal.words_of(options))
         write_whole(READ_AS, read_as)
+    _list_classes()
     while not exists(invitation):
         time.sleep(POLL_S)
     if settings.read().log not in ("debug", "info"):  # problems go to stderr
         os.dup2(os.open("join.log", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), 1)
-    os.execvp("quorate", ["quorate", "join", str(invitation)])
+    os.execvp("quorate", ["quorate", "join", str(invitation), *([f"--protection={level}"] if level else [])])
+
+
+def _list_classes() -> None:
+    """The user has all owners' folders, and was shown their classes. A site asks before it names a new one."""
+    from quorate.data.splitting.owners import read_owners  # noqa: PLC0415
+    from quorate.workers.execution.site import read_site  # noqa: PLC0415
+
+    if classes := read_owners(read_site(SITE_FILE).data, seed=0, cache=settings.read().cache, site="site").classes:
+        save(SITE_FILE, with_classes(YamlText.read(SITE_FILE), classes))
 
 
 def share_model(experiment: Path) -> None:

@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains this chart. A site must set `images.existingClaim` and `policy`.
+# docs/kubernetes.md explains this chart. A site must set `images.existingClaim`.
 
 # `site`, or `key-holder`, which has no images and no policy. It must match the invitation.
 role: site
@@ -17,9 +17,9 @@ images:
   # Options of `quorate init`, such as [--role, group=patient]. A change to `images` makes the site read them anew.
   options: []
 
-# Which runs the site works for (docs/reference/site-yaml.md). It has no default, so that an upgrade cannot fall back to
-# one. To allow every run, write `policy: {}`.
-# policy: {masks: true, approve: true}
+# Which runs the site works for (docs/reference/site-yaml.md), such as {protection: masks, approve: true}. `protection`
+# is noise, masks or none, and a new site has noise. After a change that protects less, the pod waits until you confirm.
+policy: {}
 
 # The Secret whose one file is the output of `quorate key-holder enrol`. The site does not start without it.
 enrolmentSecret: ""
@@ -27,8 +27,8 @@ enrolmentSecret: ""
 # An upgrade fails if it leaves out a key of `policy` or the `enrolmentSecret`, unless you list that, such as [epsilon].
 giveUp: []
 
-# Other keys of site.yaml: keep_days, plugins, endpoints and share_domains. With `data`, the site does not call
-# `quorate init`; the claim is at /images.
+# Other keys of site.yaml: classes, keep_days, plugins, endpoints and share_domains. With `noise`, the site names only
+# the `classes` that you list here. With `data`, the site does not call `quorate init`; the claim is at /images.
 siteYaml: {}
 
 # The claim for the credentials, the ledger, the models and the cache. `helm uninstall` keeps it, and a new release of

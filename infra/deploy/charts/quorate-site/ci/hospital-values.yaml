@@ -5,7 +5,7 @@ images:
   subPath: studies/chest
   path: labels.csv
   options: [--role, group=patient]
-policy: {masks: true, approve: true, epsilon: 8, delta: 1.0e-7, unit: group, accounting: exact, methods: [logistic]}
+policy: {protection: noise, masks: true, approve: true, epsilon: 8, delta: 1.0e-7, unit: group, accounting: exact, methods: [logistic]}
 enrolmentSecret: from-the-key-holder
 siteYaml: {keep_days: 90}
 persistence: {storageClass: encrypted, size: 100Gi}

@@ -76,8 +76,6 @@ HF_HUB_OFFLINE: "1"
   {{- end -}}
 {{- else if not $values.images.existingClaim -}}
   {{- fail "a site needs its images: set images.existingClaim, or role=key-holder. At an upgrade, give all your values again" -}}
-{{- else if not (kindIs "map" $values.policy) -}}
-  {{- fail "a site needs a `policy`, such as --set policy.masks=true. To allow every run, write `policy: {}` into your values" -}}
 {{- else if has (include "quorate.claimName" (list . "state" $values.persistence)) (list (quote $values.images.existingClaim) (quote $values.weights.existingClaim)) -}}
   {{- fail "the site writes to the claim of `persistence`, so `images` and `weights` need another" -}}
 {{- else if and $values.siteYaml.data (or $values.images.path $values.images.options) -}}
@@ -87,7 +85,7 @@ HF_HUB_OFFLINE: "1"
 {{- end -}}
 {{- end }}
 
-{{/* `helm upgrade --set` forgets all earlier values, and a key that is left out gets a default that demands nothing. */}}
+{{/* `helm upgrade --set` forgets all earlier values, and a key that is left out gets a default that may demand less. */}}
 {{- define "site.checkDemands" -}}
 {{- with lookup "v1" "ConfigMap" .Release.Namespace (include "quorate.name" (list . "values")) -}}
   {{- $earlier := index .data "values.json" | fromJson -}}
