@@ -20,7 +20,7 @@ from quorate.infra.sites.invitation import join_command
 from quorate.infra.sites.status import site_statuses
 from quorate.infra.state_store.redis_sentinel import primary_of
 from quorate.infra.terminal.formatting import echo, one_line, print_lines, stdout, table
-from quorate.orchestrator.monitoring.actions import actions
+from quorate.orchestrator.monitoring.actions import CHOOSE, Action, actions
 from quorate.orchestrator.service.spool import Spool
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.advice import Command, Flag, advise
@@ -133,6 +133,7 @@ def list_sites(as_json: bool = False) -> None:
     else:
         echo(advise("no sites: `{}` or `{}` adds one", Command("site invite", "NAME"), Command("site add", "NAME")))
     to_do = coordinator_actions() + actions({name: waiting.troubles for name, waiting in waits.items()})
+    to_do += [Action("approval", status.name, CHOOSE) for status in statuses if status.state == "waiting"]
     print_actions(list(dict.fromkeys(to_do)), as_json=as_json)
     if not as_json and (state := certificate_state(folder.path)):
         echo(f"\nthe certificate {state}")
