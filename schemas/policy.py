@@ -19,7 +19,7 @@ Level = Literal["noise", "masks", "none"]
 WHAT_OTHERS_LEARN: dict[Level, str] = {
     "noise": "Others learn rough statistics of this site, but little about any one patient or image.",
     "masks": "Others see exact sums of three or more sites, which can show whether an image was used, and its label; "
-    "a later run without this site reveals its own sums.",
+    "a later run without this site reveals its sums. It needs an enrolment with a key holder.",
     "none": "The coordinator sees this site's own updates, which show whether an image was used, and its label.",
 }
 """A sentence on each level for the owner, from the highest level to the lowest."""

@@ -23,7 +23,7 @@ WAITING_S = 30.0
 
 @dataclass(frozen=True)
 class SiteStatus:
-    """state: `online`, `offline`, `hung`, `invited` before it joins, `waiting` for its owner, or `unknown` without Redis.
+    """state: `online`, `offline`, `hung`, `invited` until it joins, `waiting` for its owner, or else `unknown`.
 
     silent_s: seconds since its last event.
     version, device: empty if unknown. waiting: tasks in its queue. keys: valid ones.

@@ -260,7 +260,8 @@ def test_the_word_never_changes_what_a_written_budget_means(coordinator: Coordin
 def test_init_writes_and_shows_both_choices_and_keeps_them_with_force() -> None:
     write_site_images(Path("images"))
     said = quorate("init", "images", "--site").stdout
-    assert chosen() == ("noise", found := classes_found()) and f"leave: {', '.join(found)}" in said
+    found = classes_found()
+    assert chosen() == ("noise", found) and f"leave: {', '.join(found)}" in said
     Path("site.yaml").write_text(f"data: {{params: {{root: gone}}}}\nclasses: [{found[0]}]\npolicy:\n  approve: true\n")
     assert found[1] in quorate("init", "images", "--site", "--force").stderr
     assert chosen() == (None, found[:1])

@@ -36,7 +36,7 @@ POLICIES = [
     ("masks", NOISE | {"masks": True}, NOISE, "was true, and is now false"),
     ("same_members", {"same_members": True}, MASKS, "was true"),
     ("epsilon", {"epsilon": 3}, {"epsilon": 8.5}, "was 3, and is now 8.5"),
-    ("epsilon", {"epsilon": 3}, {}, "was 3, and is now 16"),
+    ("epsilon", NOISE | {"epsilon": 3}, {}, "was 3, and is now 16"),
     ("delta", {"epsilon": 3}, {"epsilon": 3, "delta": 0.01}, "was 1e-05, and is now 0.01"),
     ("unit", {"epsilon": 3, "unit": "group"}, {"epsilon": 3}, 'was "group", and is now "image"'),
     ("unit", NOISE, NOISE | {"unit": "image"}, 'was "auto"'),
@@ -136,8 +136,8 @@ def test_a_waiting_site_starts_as_soon_as_its_owner_confirms_or_undoes_the_chang
 def test_a_change_is_not_confirmed_without_an_answer_or_for_another_site():
     start()
     assert question(policy=NONE)
-    assert confirm().exit_code == 2
-    assert command("approve", "--changes", "south", "--data", "site/site.yaml", "--yes").exit_code == 2
+    assert isinstance(confirm().exception, ConfigError)
+    assert "south" in str(command("approve", "--changes", "south", "--data", "site/site.yaml", "--yes").exception)
     assert question(policy=NONE)
 
 
@@ -234,7 +234,7 @@ def test_a_site_that_was_killed_remembers_what_its_ledger_had(worker):
     assert "ledger is gone" in question()
 
 
-@pytest.mark.parametrize("change", [lambda: write(policy=NONE), lambda: Ledger(Path("site/private")).path.unlink()])
+@pytest.mark.parametrize("change", [lambda: write(policy=NONE), Ledger(Path("site/private")).path.unlink])
 def test_a_running_site_stops_when_it_is_weakened(worker, monkeypatch, change):
     def work(on_look, **_):
         on_look()
