@@ -46,10 +46,10 @@ Section = TypeVar("Section", bound=Frozen)
 AUTO = "auto"
 """The name of the backbone until the loader has chosen one."""
 
-Legacy = Literal["approval", "defaults", "split", "steps"]
+Legacy = Literal["approval", "defaults", "server_noise", "split", "steps"]
 """What a run of an earlier format keeps. `approval`: only its hash at sites, which the others keep too. `defaults`: its
 own values for the keys that the loader chooses. `split`: a split that ignores copies. `steps`: fixed steps and
-penalties, wherever it names none."""
+penalties, wherever it names none. `server_noise`: its coordinator has added the noise, so it gets no more versions."""
 
 _CHOSEN = ("model", "method", "use_all_labels", "augment", "rounds", "codec", "evaluate")
 _PROTECTIONS = ("privacy", "secure_aggregation")

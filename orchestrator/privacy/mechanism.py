@@ -1,10 +1,9 @@
-"""Turns protected updates into a step of the model: sums them, removes the masks, and adds the server's noise.
+"""Turns protected updates into a step of the model: sums them, and removes the masks. Owners add all noise.
 
 The server gives all updates the same weight. Weights would change how much one client can move the sum, and an
 orchestrator could choose them so that a sum shows a single update. For `logistic` and in a running sum, owners weigh
 their own updates by their numbers of images. An owner has at most one update in a version.
-With privacy per owner, updates without a mask are clipped again here. Those of noisy steps are private
-by themselves, and come here only to have their masks removed.
+Updates of noisy steps are private by themselves, and come here only to have their masks removed.
 """
 
 from collections.abc import Iterable
@@ -15,7 +14,7 @@ import torch
 
 from quorate.compute.tensors import Tensors, flatten, unflatten
 from quorate.learning.method import NOISE
-from quorate.learning.privacy import clipping, fixed_point, noise
+from quorate.learning.privacy import clipping, fixed_point
 from quorate.learning.privacy.masks import Summand
 from quorate.learning.privacy.wide import WideScale
 from quorate.orchestrator.privacy import key_holder_client
@@ -52,7 +51,6 @@ class Mechanism:
         self.noise_multiplier = budget.noise_multiplier if budget else 0.0
         self.is_per_unit = bool(experiment.unit_privacy)
         self.client_noise = client_noise(experiment, self.noise_multiplier)
-        self.server_noise = 0.0 if self.client_noise else self.noise_multiplier
         self.key_holder = key_holder_client.connect(key_holder) if experiment.secure_aggregation else None
         self.received = 0
 
@@ -82,7 +80,7 @@ class Mechanism:
                 self.key_holder.check(MaskRequest(terms=self._terms(len(tensors[MASKED]), scale), seeds=seeds))
             except MaskRefused as e:
                 return Rejected(reason="key holder", detail=e.message)
-        elif self.is_per_unit and not self._is_possible(flatten(tensors), 1):
+        elif self.privacy and not self._is_possible(flatten(tensors), 1):
             return Rejected(reason="implausible", detail="the sum is too large")
         return None
 
@@ -118,15 +116,10 @@ class Mechanism:
         return words
 
     def _noisy_sum(self, updates: Iterable[Sent], count: float, length: int) -> torch.Tensor:
-        if self.key_holder is None and self.is_per_unit:
-            return sum((flatten(tensors) for *_, tensors in updates), start=torch.zeros(length))
         if self.key_holder is None:
-            bounded = (flatten(clipping.clipped(tensors, 1.0)) for *_, tensors in updates)
-            return sum(bounded, start=noise.gaussian(length, self.server_noise))
+            return sum((flatten(tensors) for *_, tensors in updates), start=torch.zeros(length))
         largest = max_value(self.experiment, self.noise_multiplier)
         words = self._unmasked(updates, self._terms(length))
-        if self.server_noise:  # before decoding: a client could make the sum overflow, and so learn its exact sign
-            words += fixed_point.quantise(noise.gaussian(length, self.server_noise), largest)
         total = fixed_point.dequantise(words, largest)
         if not self._is_possible(total, count):
             raise MaskRefused("the sum is too large, so one of the masked updates is not valid")
@@ -139,7 +132,7 @@ class Mechanism:
             return bool((total.abs() <= HEADROOM * largest).all())
         if self.privacy is None:
             return bool((total.abs() <= 1.001 * count * largest).all())
-        std = self.server_noise + self.client_noise * sqrt(count)
+        std = self.client_noise * sqrt(count)
         return float(torch.linalg.vector_norm(total)) <= count + std * (sqrt(len(total)) + 10)
 
     def _summed_form(self, form: Tensors) -> Tensors:

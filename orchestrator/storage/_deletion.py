@@ -63,8 +63,15 @@ def has_result(run: str) -> bool:
     return exists(run_folder.FOLDER / run / run_folder.REPORT, follow_symlinks=False)
 
 
-def site_files(private: Path, run: str, *, keep_result: bool) -> Iterator[Files]:
-    """The parts of a run in a site's private folder."""
+def site_files(private: Path, run: str, *, keep_result: bool) -> list[Files]:
+    """The parts of a run in a site's private folder. If there are any, a stored list of images goes with them."""
+    parts = list(_site_parts(private, run, keep_result=keep_result))
+    if any(part.files for part in parts):
+        parts.insert(0, Files.at("a list of images that no run needs", private / leftovers.IMAGE_HISTORY))
+    return parts
+
+
+def _site_parts(private: Path, run: str, *, keep_result: bool) -> Iterator[Files]:
     yield Files("this site's private state", private / run, _run_files.private_state(private, run))
     if not keep_result:
         yield Files.at("which image was in which part", _run_files.split_record(private, run))

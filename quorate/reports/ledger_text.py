@@ -11,7 +11,6 @@ from typing import Any
 from rich.table import Table
 
 from quorate.infra.terminal.formatting import counted, one_line, percent, size, table
-from quorate.schemas.exposure import LONGEST_SENTENCE
 from quorate.schemas.privacy import SPLIT_NUMBERS
 from quorate.schemas.site_records import SentRecord
 
@@ -27,13 +26,15 @@ _COMPARED = {
     "auc_earlier": "AUC of earlier model", "recall_earlier": "recall of earlier model",
 }  # fmt: skip
 
+_LONGEST_EXPOSURE = 600
+
 
 @dataclass
 class RunSummary:
     """What has left for one run and experiment.
 
     sent: the number of lines by what they were. images: sent to black boxes. refusal: the reason, if that came last.
-    exposures: how the masked sums single this site out.
+    exposures: how the masked sums of a stored run have singled this site out.
     epsilon: the budget of the run. charged: what the run by itself has cost this site.
     split_numbers: the masked numbers of some update left in parts.
     """
@@ -94,7 +95,7 @@ def summary_table(summaries: Iterable[RunSummary]) -> Table:
 
 def remarks(summary: RunSummary) -> Iterator[str]:
     """What the table has no room for."""
-    yield from (f"{summary.run}: {one_line(exposure, LONGEST_SENTENCE)}" for exposure in summary.exposures)
+    yield from (f"{summary.run}: {one_line(exposure, _LONGEST_EXPOSURE)}" for exposure in summary.exposures)
     if summary.images:
         yield f"{summary.run}: {counted(summary.images, 'image')} went to a black box"
     if models := summary.sent["own_model"]:

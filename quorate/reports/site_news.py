@@ -20,7 +20,6 @@ from quorate.reports.site_results import main_scores, run_scores
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import WEEK_S
-from quorate.schemas.exposure import LONGEST_SENTENCE
 from quorate.schemas.site_records import SentRecord
 from quorate.workers.governance._run_files import has_reached_end
 from quorate.workers.governance.approvals import Approvals
@@ -52,7 +51,7 @@ ENDINGS = {
 class News:
     """What has become of a run, and the line that says so.
 
-    state: running, approval, refused, paused, exposed, or an ending.
+    state: running, approval, refused, paused, or an ending.
     """
 
     run: str
@@ -83,7 +82,7 @@ class SiteNews:
 
     def look(self) -> list[News]:
         """Return what is new. Call it just after the coordinator's notice was copied. Raises LedgerError."""
-        exposures = self._read_ledger()
+        self._read_ledger()
         is_first_start = self._told is None
         told = self._told = self._told or {}
         notice = RunNotice.kept(self._private)
@@ -101,16 +100,14 @@ class SiteNews:
             self._lacking_since.pop(run, None)
         if found or is_first_start:
             self._write_told(told)
-        return [*exposures, *found]
+        return found
 
     def _may_soon_arrive(self, run: str) -> bool:
         since = self._lacking_since.setdefault(run, time.monotonic())
         return self._last[run].what != "refusal" and time.monotonic() < since + DELIVERY_S
 
-    def _read_ledger(self) -> list[News]:
-        """Returns the exposures that the site has learned of since its start."""
-        records = list(self._ledger.new_records())
-        for record in filter(lambda record: record.kind, records):
+    def _read_ledger(self) -> None:
+        for record in filter(lambda record: record.kind, self._ledger.new_records()):
             self._last[record.run] = record
             if record.kind == "train":
                 self._trained[record.run] = record
@@ -118,7 +115,6 @@ class SiteNews:
                 self._began[record.run] = record.time.timestamp()
         since = time.time() - KEPT_S
         self._last = {run: record for run, record in self._last.items() if record.time.timestamp() > since}
-        return [_exposure(record) for record in records if record.exposure and record.time.timestamp() > self._started]
 
     def _state(self, run: str, notice: RunNotice, before: Told | None) -> str | None:
         """None if the site cannot tell."""
@@ -207,11 +203,6 @@ class SiteNews:
         endings = {run: (one.state, one.at) for run, one in told.items() if one.state in ENDINGS and run in self._last}
         with suppress(OSError):  # a restart then repeats a line
             write_whole(self._private / FILE, json.dumps(endings).encode())
-
-
-def _exposure(record: SentRecord) -> News:
-    said = one_line(record.exposure, LONGEST_SENTENCE)
-    return News(record.run, "exposed", f"Run {record.run} has exposed this site: {said}.")
 
 
 def _score(rows: list[dict[str, Any]]) -> str:

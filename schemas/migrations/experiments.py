@@ -16,7 +16,7 @@ def stored(values: Any) -> Any:
     """Return today's form of an experiment that a run or a site has stored. Any other value stays as it is."""
     if not isinstance(values, Mapping) or _is_complete(values):
         return values
-    return submitted(values) | {"legacy": _legacy(values)}
+    return submitted(values) | {"legacy": [*_legacy(values), *_of_noise(values.get("privacy"))]}
 
 
 def submitted(values: Any) -> Any:
@@ -25,7 +25,7 @@ def submitted(values: Any) -> Any:
         return values
     today = without(dict(values), "defaults")
     if isinstance(privacy := values.get("privacy"), Mapping):
-        today["privacy"] = {"unit": "client", **privacy}
+        today["privacy"] = {"unit": "client", **without(dict(privacy), "noise_by")}
     return today
 
 
@@ -35,6 +35,13 @@ def written(values: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]]:
     The file may be the experiment.yaml of a migrated run. A new run from it has today's behaviour.
     """
     return without(dict(values), "defaults", "legacy"), about_defaults(values.get("defaults"))
+
+
+def written_privacy(values: Any) -> Any:
+    """Return the key `privacy` without `noise_by: clients`, which always holds. Raises ValueError for another value."""
+    if isinstance(values, dict) and values.get("noise_by", "clients") != "clients":
+        raise ValueError("the coordinator no longer adds noise: leave out noise_by, and the owners add it")
+    return without(values, "noise_by")
 
 
 def about_defaults(value: object) -> list[str]:
@@ -52,6 +59,13 @@ def _legacy(values: Mapping[str, Any]) -> list[str]:
         case {"defaults": "0.39", "model": {"backbone": {"name": name}}} if name != "tiny":
             return ["approval"]
     return ["defaults"]
+
+
+def _of_noise(privacy: object) -> list[str]:
+    """With privacy per owner, the coordinator added the noise by default."""
+    if not isinstance(privacy, Mapping) or privacy.get("unit", "client") != "client":
+        return []
+    return [] if privacy.get("noise_by") == "clients" else ["server_noise"]
 
 
 def _is_complete(values: Mapping[str, Any]) -> bool:

@@ -1,4 +1,4 @@
-"""Masked sums that formats 1 to 11 could make, and that we no longer do, because they expose owners."""
+"""Sums that formats 1 to 11 could make, and that we no longer do, because they expose owners."""
 
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
@@ -14,6 +14,7 @@ SECOND_SUM = "a second masked sum of the owners' constants"
 REPEATED_CONSTANTS = "masked updates that repeat the owners' constants"
 SPLIT_SUMS = "masked sums of split numbers"
 MASKED_FOLDS = "masked sums of folds"
+SERVER_NOISE = "noise that the coordinator adds"
 
 
 def policy(values: Any) -> Any:
@@ -24,11 +25,15 @@ def policy(values: Any) -> Any:
 def deleted_behaviour(
     commit: "Commit", setting: "Setting", server: Mapping[str, object], *, has_constants: bool, has_wide_numbers: bool
 ) -> str:
-    """Return which of these sums a masked run needs for the version after this commit; empty if it needs none.
+    """Return which of these sums a run needs for the version after this commit; empty if it needs none.
 
     server: the commit's server tensors. Without a width of 64 there, wide numbers were split.
     has_constants: the method's trait. has_wide_numbers: the next updates need more than 32 bits.
     """
+    if "server_noise" in setting.experiment.legacy:
+        return SERVER_NOISE
+    if not setting.experiment.secure_aggregation:
+        return ""
     restart = commit.restart
     if restart and (restart.uses_half or (restart.first_sum and commit.version == restart.version)):
         return SECOND_SUM

@@ -71,6 +71,8 @@ class Protect(Transform):
             tensors, share = self._summand(tensors, kept)
         if self.experiment.secure_aggregation:
             tensors = self._masked(self._quantised(tensors), secrets.token_bytes(masks.SEED_BYTES))
+        elif privacy:
+            tensors = self._noised(tensors)
         return tensors, share
 
     def step(self, scale: WideScale | None, name: str) -> float:
@@ -180,13 +182,12 @@ def mask_terms(experiment: Experiment, run: str, length: int, scale: WideScale |
 
 def client_noise(experiment: Experiment, noise_multiplier: float) -> float:
     """The standard deviation of a client's share. The shares in the smallest possible sum make the whole noise."""
-    by_clients = experiment.privacy is not None and experiment.privacy.noise_by == "clients"
     shares = experiment.rounds.floor if experiment.secure_aggregation else 1
-    return noise_multiplier / sqrt(shares) if by_clients else 0.0
+    return noise_multiplier / sqrt(shares) if experiment.privacy else 0.0
 
 
 def max_value(experiment: Experiment, noise_multiplier: float) -> float:
-    """The largest absolute value under a mask. The server's noise is at most 500 times that, so it fits into a sum.
+    """The largest absolute value under a mask.
 
     A sum over images has no such bound. Its value only sets the rounding, and the sum may be 1,024 times as large.
     """
@@ -194,4 +195,4 @@ def max_value(experiment: Experiment, noise_multiplier: float) -> float:
         return client_noise(experiment, noise_multiplier) * fixed_point.LEVELS / STEPS_PER_SIGMA
     if experiment.secure_aggregation and not experiment.privacy:
         return experiment.secure_aggregation.max_value
-    return 1 + noise.MAX_SIGMAS * (client_noise(experiment, noise_multiplier) or noise_multiplier / 500)
+    return 1 + noise.MAX_SIGMAS * client_noise(experiment, noise_multiplier)
