@@ -21,7 +21,7 @@ from quorate.infra.runtime import CheckedStore, Runtime
 from quorate.infra.state_store.stream_copy import CopiedStream
 from quorate.learning.inference.adapter_file import flatten_groups
 from quorate.orchestrator.engine.effects import awaited_clients, lost_tasks
-from quorate.orchestrator.engine.effects.final_model import send_to_absent_sites
+from quorate.orchestrator.engine.effects.final_model import awaits_evaluation, send_to_absent_sites
 from quorate.orchestrator.engine.effects.protected_rounds import keeping_lease, require_key_holder
 from quorate.orchestrator.engine.effects.registration import sites_joined_later
 from quorate.orchestrator.engine.effects.unwanted_tasks import withdraw_at_end
@@ -31,7 +31,7 @@ from quorate.orchestrator.experiment.loader import normalised
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.monitoring.broadcast import Broadcast
 from quorate.orchestrator.outcome import summary
-from quorate.orchestrator.storage import keys, more_versions, personal_models
+from quorate.orchestrator.storage import clearing, keys, more_versions, personal_models
 from quorate.orchestrator.storage.cleanup import sweep
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits, put_once
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
@@ -43,6 +43,7 @@ from quorate.orchestrator.storage.waiting import save_waiting
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.base import canonical
 from quorate.schemas.causes import Stop
+from quorate.schemas.delivery import as_result
 from quorate.schemas.errors import (
     BlobCorrupt,
     BlobError,
@@ -56,6 +57,7 @@ from quorate.schemas.errors import (
     SettingsError,
     StoreError,
 )
+from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.experiment import Experiment, Setting, StoredExperiment
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import OWN
@@ -152,7 +154,12 @@ def _run(
         broadcast.catch_up(_events_so_far(commits))
         _run_to_end(plan, runtime, commits, lease, broadcast.watch, outages=outages, reopened=reopen)
     if final := commits.final():
-        again = had_ended and not plan.method.has_personal_models  # at a site, the joint model would hide them
+        is_cleared = clearing.is_due(plan.experiment, final)
+        has_personal_models = plan.method.has_personal_models  # at a site, the joint model would hide them
+        if is_cleared:
+            is_needed = awaits_evaluation(commits, final, has_personal_models=has_personal_models)
+            clearing.clear(commits, plan.experiment, keeps_models=is_needed)
+        again = (had_ended or is_cleared) and not has_personal_models
         send_to_absent_sites(plan.experiment, runtime, commits, final, again=again)
         send_last_notices(runtime.bus, commits, final)
         withdraw_at_end(runtime.sent, final)
@@ -275,7 +282,8 @@ def outcome(commits: Commits) -> Outcome:
     commit, events = commits.last(), commits.journal()
     models = commit.models[commit.version] if commit else {}
     tensors = {group: commits.get_model(blob) for group, blob in models.items()}
-    sha256 = fingerprint(flatten_groups(tensors)) if tensors else None
+    experiment = first(events, StartedEvent).experiment
+    sha256 = fingerprint(as_result(experiment, flatten_groups(tensors))) if tensors else None
     report = summary.build_report(commits.run, events, sha256)
     personal = personal_models.read_stored(commits.blobs, events, report)
     split = Setting.model_validate_json(commits.blobs.get(commit.setting)).split if commit else None

@@ -34,6 +34,8 @@ class AdapterFacts(Frozen):
     doubt: the temperature of the probabilities, and where the flags begin.
     adaptations: the steps of `quorate adapt` that have changed the model of the run, the first one first.
     early: what the model lacks, if it was made before all sites were ready.
+    images_in_folds: how many its run has cross-validated on. It has learned from all of them.
+    cut_from: the hash that it had with the tensors that only serve the training, if a file had these.
     """
 
     method: Choice
@@ -58,6 +60,13 @@ class AdapterFacts(Frozen):
     doubt: Doubt | None = Field(default=None, exclude_if=operator.not_)
     adaptations: tuple[Adaptation, ...] = Field(default=(), exclude_if=operator.not_)
     early: EarlyModel | None = Field(default=None, exclude_if=operator.not_)
+    images_in_folds: NonNegativeInt = Field(default=0, exclude_if=operator.not_)
+    cut_from: Sha256 | None = Field(default=None, exclude_if=operator.not_)
+
+    @property
+    def first_sha256(self) -> str:
+        """The hash by which its run knows it."""
+        return self.cut_from or self.sha256
 
     @property
     def classes_of_run(self) -> tuple[str, ...]:

@@ -28,6 +28,7 @@ class MethodProfile:
     standardised_params: the best parameters for standardised features, if the experiment sets none of them.
     is_one_shot: one update of each owner is enough.
     model_params: the parameters that give its tensors their meaning. `start_from` takes them over.
+    training_only: how the names of its tensors begin that no prediction needs, besides `solver.`. No result has them.
     has_personal_models: its scores are those of each owner's own model.
     trains_shared: false if only those models learn. This sets the trait of that name.
     private_form: the method that takes its place with privacy per image or group. This sets `Method.per_unit`.
@@ -60,6 +61,7 @@ class MethodProfile:
     # Its model.
     adapter: str = ""  # if it always has the same
     model_params: tuple[str, ...] | None = None
+    training_only: tuple[str, ...] = ()
     variants_param: str = ""  # the parameter that says how many variants it keeps
     tunes_tower: bool = False  # its only model is a changed image tower under a fixed head
     asks_black_box: bool = False

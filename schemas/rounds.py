@@ -95,6 +95,9 @@ class Rounds(Frozen):
     site and has no `privacy`. With secure aggregation, it has no effect and gives a warning.
     short_tasks: an owner that would miss the grace period takes fewer local steps, but at least a fifth of them. It
     needs `keep_latest`, and rounds that can go on without an owner. Such runs have it with sites.
+    keep_sums: a run with sites keeps its sums after its end, so that it can get more versions or sites, and a run that
+    starts from it can test on its folds and keep classes without images. The sums show who was trained on, so by
+    default they are deleted. A simulation always keeps them.
     """
 
     versions: int = Field(default=20, ge=0, le=99_999_999)
@@ -118,6 +121,7 @@ class Rounds(Frozen):
     task_s: float | None = Field(default=None, gt=0, le=LONGEST_TASK_S)
     restart: bool = False
     short_tasks: bool = False
+    keep_sums: bool = False
 
     @model_validator(mode="after")
     def _check_order(self, info: ValidationInfo) -> Self:

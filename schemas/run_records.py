@@ -334,4 +334,17 @@ class Final(Frozen):
     setting: BlobRef | None = Field(default=None, exclude_if=operator.not_)
 
 
+class Cleared(Frozen):
+    """That a run has given up its sums: `cleared.json`, written once, after its end.
+
+    models: by the key that a commit names, the same model without the tensors that only serve the training.
+    """
+
+    models: dict[str, BlobRef] = {}
+
+    def in_place_of(self, blob: BlobRef) -> BlobRef:
+        """Return where the store has this model now."""
+        return self.models.get(blob.key, blob)
+
+
 STORED_FINAL: TypeAdapter[Final] = TypeAdapter(Annotated[Final, BeforeValidator(stored_causes.ending)])

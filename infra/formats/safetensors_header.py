@@ -26,6 +26,11 @@ def read_header(data: bytes) -> tuple[set[str], dict[str, str]]:
 
 def read_metadata(path: Path) -> dict[str, str]:
     """The metadata of a file, whose tensors are not read. Raises OSError, CodecError."""
+    return read_names_and_metadata(path)[1]
+
+
+def read_names_and_metadata(path: Path) -> tuple[set[str], dict[str, str]]:
+    """As `read_header`, for a file. Raises OSError, CodecError."""
     with open_regular(path) as file:
         start = file.read(8)
-        return read_header(start + file.read(min(int.from_bytes(start, "little"), LARGEST)))[1]
+        return read_header(start + file.read(min(int.from_bytes(start, "little"), LARGEST)))

@@ -3,12 +3,13 @@
 Only reads, and takes no lease: so it can check a run that is still going on.
 """
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 
 from pydantic import ValidationError
 
-from quorate.compute.tensors import fingerprint, unpack
+from quorate.compute.tensors import fingerprint, metadata, unpack
 from quorate.infra.disk import files
 from quorate.infra.disk.file_status import exists
 from quorate.learning.inference.adapter_file import LARGEST as LARGEST_ADAPTER
@@ -20,7 +21,7 @@ from quorate.schemas.base import Frozen
 from quorate.schemas.errors import BlobCorrupt, BlobError, BlobMissing, CodecError
 from quorate.schemas.messages import OWN, BlobRef
 from quorate.schemas.report import Report
-from quorate.schemas.run_records import Commit, Final, read_event
+from quorate.schemas.run_records import Cleared, Commit, Final, read_event
 
 
 class AuditResult(Frozen):
@@ -79,7 +80,7 @@ def audit_folder(folder: Path) -> AuditResult:
     try:
         report = Report.model_validate_json(files.read_whole(folder / "report.json", LARGEST))
         adapter = folder / "adapter.safetensors"
-        sha256 = fingerprint(unpack(files.read_whole(adapter, LARGEST_ADAPTER))) if exists(adapter) else None
+        sha256 = _first_sha256(files.read_whole(adapter, LARGEST_ADAPTER)) if exists(adapter) else None
     except (OSError, ValidationError, CodecError) as e:
         violations.append(f"report or adapter cannot be read: {_first_line(e)}")
     else:
@@ -87,6 +88,12 @@ def audit_folder(folder: Path) -> AuditResult:
         if sha256 != report.adapter_sha256:
             violations.append("adapter.safetensors is not the adapter of report.json")
     return _result(folder.name, history, violations)
+
+
+def _first_sha256(adapter: bytes) -> str:
+    """The hash of its tensors; or the one that they had, if it is intact and `delete --keep-result` has trimmed it."""
+    found, facts = fingerprint(unpack(adapter)), metadata(adapter)
+    return facts.get("cut_from", found).strip('"') if facts.get("sha256") == json.dumps(found) else found
 
 
 def _result(run: str, history: History, violations: list[str]) -> AuditResult:
@@ -122,9 +129,12 @@ def _check_end(commits: Commits, final: Final, history: History, last: Commit | 
 
 def _missing_blobs(commits: Commits, last: Commit, kept: list[BlobRef], *, ended: bool) -> list[str]:
     """Blobs that this commit needs and that are missing or damaged."""
-    needed = [blob for models in last.models.values() for blob in models.values()]
-    needed += [last.setting, *last.private.values(), *last.server_blobs, *kept]
-    needed += [*last.validation.blobs, *([last.restart.server] if last.restart and last.restart.server else [])]
+    cleared = commits.cleared()
+    models = [*(blob for of in last.models.values() for blob in of.values()), *kept, *last.validation.blobs]
+    needed = [*map((cleared or Cleared()).in_place_of, models), last.setting]
+    if not cleared:
+        needed += [*last.private.values(), *last.server_blobs]
+        needed += [last.restart.server] if last.restart and last.restart.server else []
     if not ended:
         needed += [a.update for a in last.accepted]
         needed += [blob for task in last.open for blob in task.private.values()]

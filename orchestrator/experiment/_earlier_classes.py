@@ -7,14 +7,12 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Protocol, runtime_checkable
 
-from quorate.compute.tensors import Tensors, fingerprint
+from quorate.compute.tensors import Tensors
 from quorate.infra.object_store.blobs import BlobStore
-from quorate.learning.inference.adapter_file import flatten_groups
-from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.learning.method import Method, State
 from quorate.orchestrator.experiment.renamed_classes import Renames
-from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
+from quorate.orchestrator.storage.whole_models import stored_tensors
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import BlobCorrupt, BlobMissing
 from quorate.schemas.experiment import Experiment
@@ -41,17 +39,10 @@ def stored_state(facts: AdapterFacts, experiment: Experiment, method: Method, bl
     commits = Commits(facts.run, blobs)
     with suppress(BlobMissing, BlobCorrupt):
         last = commits.last()
-        if last and last.server and _has_made(commits, facts):
+        if last and last.server and stored_tensors(facts, blobs) is not None:
             tensors = {group: commits.get_model(blob) for group, blob in last.models[last.version].items()}
             return State(tensors=tensors, server=commits.get_server(last))
     return None
-
-
-def _has_made(commits: Commits, facts: AdapterFacts) -> bool:
-    """Whether the adapter is from this run, and not from another one with its name. Raises BlobError."""
-    models = commits.read(keys.version(commits.run, facts.version)).models[facts.version]
-    tensors = flatten_groups({group: commits.get_model(blob) for group, blob in models.items()})
-    return facts.sha256 in (fingerprint(tensors), fingerprint(ModelTensors(tensors).on_embedding()))
 
 
 def server_tensors(places: Sequence[int | None], classes: int, method: Method, earlier: State | None) -> Tensors:

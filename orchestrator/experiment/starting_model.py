@@ -1,7 +1,8 @@
 """The model of an earlier result as version 0 of a new run: the key `start_from` of an experiment.
 
 The model and the split are taken over. Clients begin without private state, groups are found again, and so is what the
-server keeps beside the model. Moments that are part of the model go on if the earlier method had them too.
+server keeps beside the model. Moments that are part of the model go on if the earlier method had them too, and the
+store still has them (see `storage.whole_models`).
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -14,6 +15,7 @@ import torch
 
 from quorate.compute.tensors import Tensors, cloned, omit, prefixed
 from quorate.infra.disk.file_status import is_file
+from quorate.infra.object_store.blobs import BlobStore
 from quorate.infra.plugins import load
 from quorate.infra.terminal.formatting import listed
 from quorate.learning.inference.adapter_file import Adapter, by_group, of_group
@@ -23,7 +25,9 @@ from quorate.learning.method import INNER, Method, State
 from quorate.orchestrator.experiment.earlier_images import with_recognised
 from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.model_lookup import Wanted, find_model
+from quorate.orchestrator.storage.whole_models import with_fold_models
 from quorate.schemas.advice import Wording, for_caller
+from quorate.schemas.delivery import for_predicting
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, VISITORS, Description
@@ -92,8 +96,11 @@ def classes_of(
     return (*kept, *unknown_names(found, kept))
 
 
-def earlier_run(experiment: Experiment) -> EarlierRun | None:
-    """What workers need to keep the split of the run that an experiment starts from. Raises ConfigError."""
+def earlier_run(experiment: Experiment, blobs: BlobStore | None = None) -> EarlierRun | None:
+    """What workers need to keep the split of the run that an experiment starts from. Raises ConfigError, BlobError.
+
+    blobs: where the models of its folds may be; by default in the store of the settings.
+    """
     if experiment.start_from is None:
         return None
     adapter = read(experiment.start_from)
@@ -102,7 +109,7 @@ def earlier_run(experiment: Experiment) -> EarlierRun | None:
     split = split and with_recognised(split, folder_of(adapter, file), experiment.data)
     facts = adapter.facts
     classes = () if experiment.sites or (split and split.labels) else facts.classes
-    has_folds = _has_folds(adapter, experiment)
+    has_folds = experiment.use_all_labels and _has_folds(with_fold_models(adapter, blobs), experiment)
     return EarlierRun(run=facts.run, seed=facts.seed, split=split, has_folds=has_folds, classes=classes)
 
 
@@ -116,10 +123,10 @@ def folder_of(adapter: Adapter, file: Path) -> Path | None:
     if is_file(file.parent / run_folder.REPORT) or snapshots.split_version(file.parent.name)[1] is not None:
         return file.parent
     folder, steps = run_folder.FOLDER / run_folder.present_name(adapter.facts, file), adapter.facts.adaptations
-    sha256 = steps[0].file_sha256 if steps else adapter.facts.sha256
+    sha256 = steps[0].file_sha256 if steps else adapter.facts.first_sha256
     for name in (run_folder.ADAPTER, run_folder.BEST):
         with suppress(ConfigError):
-            if read(folder / name).facts.sha256 == sha256:
+            if read(folder / name).facts.first_sha256 == sha256:
                 return folder
     return None
 
@@ -133,6 +140,9 @@ def with_model(
     """
     if problem := _mismatch(adapter, agreed, method) or _uncertifiable(adapter, agreed.experiment):
         raise ConfigError(f"start_from: the model of run {adapter.facts.run} {problem}")
+    if agreed.earlier and agreed.earlier.has_folds and not _has_folds(adapter, agreed.experiment):
+        message = f"start_from: the models of the folds of run {adapter.facts.run} were deleted while this run began"
+        raise ConfigError(message, hint="start it again under another name")
     if drops_inner_blocks(adapter, agreed.experiment, method):
         adapter = of_group(adapter, VISITORS)
     places = EarlierClasses.among(agreed.classes or (), adapter.facts.classes, renamed).places
@@ -187,6 +197,8 @@ def _models(
             for name, tensor in ModelTensors(_model_for(group, earlier)).learned().items()
         }
         found |= {name: initial[name] for name in initial.keys() - ModelTensors(initial).learned()}
+        unneeded = initial.keys() - for_predicting(agreed.experiment.method.name, initial)
+        found = {name: initial[name] for name in unneeded} | found
         if method.traits.inner_blocks and not adapter.facts.inner_blocks:  # these add nothing to the model yet
             found |= {name: tensor for name, tensor in initial.items() if needs_statistics(name)}
         if problem := _other_form(initial, found, moments):
@@ -287,12 +299,14 @@ def lost_gate(state: State, adapter: Adapter, method: Method) -> Iterator[str]:
 
 
 def lost_folds(adapter: Adapter, experiment: Experiment) -> Iterator[str]:
-    """A warning if a run with a plain split follows a cross-validated one."""
+    """A warning if a run follows a cross-validated one, and has a plain split or lacks the models of its folds."""
     is_fair = _has_folds(adapter, experiment) or experiment.evaluate.all_images
-    if ModelTensors(adapter.tensors).has_folds and not is_fair:
+    has_models = ModelTensors(adapter.tensors).has_folds
+    if (has_models or adapter.facts.images_in_folds) and not is_fair:
+        way = "its method and use_all_labels" if has_models else "a store that still has that run and its sums"
         yield (
             f"run {adapter.facts.run} has learned from all its folds, so a fair test of this run needs new images "
-            "(with its method and use_all_labels, the earlier ones can be tested again)"
+            f"(with {way}, the earlier ones can be tested again)"
         )
 
 

@@ -224,11 +224,14 @@ def _ended(runtime: Runtime, name: str, experiment: Experiment) -> str:
         hint = "with more rounds.versions it goes on" if status == "finished" else again
         if status == "finished" and experiment.rounds.tolerance:
             hint = "with a lower rounds.tolerance and more rounds.versions it goes on"
+        is_cleared = status == "finished" and Commits(name, runtime.blobs).cleared()
+        if is_cleared:
+            hint = f"its sums are deleted, so only a new run with start_from: {name} goes on"
         if status == "finished" and experiment.privacy and experiment.privacy.is_per_unit:
             spent = runs.spent_so_far(Commits(name, runtime.blobs))
             cost = another_run(experiment.privacy, experiment.privacy, spent, at_sites=bool(experiment.sites))
             hint = advise("with another {}, {}", Flag("name"), cost)
-        elif status == "finished" and experiment.privacy:
+        elif status == "finished" and experiment.privacy and not is_cleared:
             hint += ", but only while its owners have privacy budget left"
         return f"run {name} has already ended ({status}), so there is nothing to do; " + hint
     if ending and not runs.exists(runtime, name):

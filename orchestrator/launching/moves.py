@@ -110,7 +110,7 @@ def _changed(known: Experiment, moved: Experiment) -> Places:
 
 def _check_models(changed: Places, moved: Experiment, setting: Setting, commits: Commits) -> None:
     sha256 = first(commits.beginning(), ContinuedEvent).sha256
-    if START in changed and sha256 and starting_model.read(changed[START]).facts.sha256 != sha256:
+    if START in changed and sha256 and starting_model.read(changed[START]).facts.first_sha256 != sha256:
         raise ConfigError("there is another model")
     has_weights = any(key.startswith(BACKBONE) for key in changed)
     if has_weights and preflight.backbone_fingerprint(moved) != setting.fingerprint:

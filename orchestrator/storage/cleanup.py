@@ -10,7 +10,7 @@ from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import KEEP_EVERY, Commits
 from quorate.schemas.errors import BlobError
 from quorate.schemas.messages import OWN, BlobRef
-from quorate.schemas.run_records import Commit
+from quorate.schemas.run_records import Cleared, Commit
 
 log = structlog.get_logger()
 
@@ -71,22 +71,36 @@ class Garbage:
         self.marked = self.marked & needed | temporary(commit)
 
 
+def lasting_models(commits: Commits, last: Commit | None) -> list[BlobRef]:
+    """The models that outlast the run, as its commits name them. last: the last commit, None if there is none."""
+    versions = {keys.commit_version(key): key for key in commits.blobs.keys(keys.versions(commits.run))}
+    found = [blob for number, key in versions.items() if number % KEEP_EVERY == 0
+             for blob in commits.read(key).models.get(number, {}).values()]  # fmt: skip
+    if last is not None:
+        found += [*(blob for models in last.models.values() for blob in models.values()), *last.validation.blobs]
+    if (final := commits.final()) and final.best:
+        found += final.best.models.values()
+    return list(dict.fromkeys(found))
+
+
 def sweep(commits: Commits, last: Commit | None) -> None:
-    """Delete what nothing refers to after the end of the run, even if the run gets more versions.
+    """Delete what nothing refers to after the end of the run. Unless it is cleared, it can still get more versions.
 
     last: the last commit, None if there is none.
     """
-    versions = {keys.commit_version(key): key for key in commits.blobs.keys(keys.versions(commits.run))}
-    kept = {blob.key for number, key in versions.items() if number % KEEP_EVERY == 0
-            for blob in commits.read(key).models.get(number, {}).values()}  # fmt: skip
+    cleared = commits.cleared()
+    kept = {(cleared or Cleared()).in_place_of(blob).key for blob in lasting_models(commits, last)}
     kept |= _journals(commits, last.version if last else -1)
     if last is not None:
-        kept |= {blob.key for models in last.models.values() for blob in models.values()}
-        kept |= {blob.key for blob in (*last.private.values(), *_server_tensors(last))}
-        kept |= {blob.key for blob in (last.setting, *last.validation.blobs)} | awaited(last)
+        kept.add(last.setting.key)
+    if last is not None and not cleared:
+        kept |= {blob.key for blob in (*last.private.values(), *_server_tensors(last))} | awaited(last)
     if (final := commits.final()) and final.setting:
         kept.add(final.setting.key)
-    for kind in ("updates", "private", "models", "start", "tasks", "setting", "journal"):
+    kinds = ["updates", "private", "models", "start", "tasks", "setting", "journal"]
+    if cleared:
+        kinds += ["own_model", "earlier"] if cleared.models else ["own_model"]
+    for kind in kinds:
         commits.blobs.delete(*(key for key in commits.blobs.keys(keys.uploads(commits.run, kind)) if key not in kept))
 
 

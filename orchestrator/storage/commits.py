@@ -17,7 +17,7 @@ from quorate.orchestrator.storage import keys
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import BlobCorrupt, BlobError, BlobExists, BlobMissing
 from quorate.schemas.messages import BlobRef
-from quorate.schemas.run_records import STORED_FINAL, Commit, Event, Final, read_event
+from quorate.schemas.run_records import STORED_FINAL, Cleared, Commit, Event, Final, read_event
 
 if TYPE_CHECKING:  # importing torch takes seconds, and whoever only looks at a run needs no tensors
     from quorate.compute.tensors import Tensors
@@ -135,6 +135,15 @@ class Commits:
         except ValidationError as e:
             raise BlobError(f"{keys.final(self.run)} cannot be read: {str(e).splitlines()[0]}") from None
 
+    def cleared(self) -> Cleared | None:
+        """What has replaced the run's models, or None if it has not given up its sums."""
+        try:
+            return Cleared.model_validate_json(self.blobs.read(keys.cleared(self.run), limit=LARGEST))
+        except BlobMissing:
+            return None
+        except ValidationError as e:
+            raise BlobCorrupt(f"{keys.cleared(self.run)} cannot be read: {str(e).splitlines()[0]}") from None
+
     def finish(self, final: Final) -> None:
         """Record, once, how the run ended."""
         put_once(self.blobs, keys.final(self.run), canonical(final))
@@ -147,10 +156,15 @@ class Commits:
         return put_once(self.blobs, keys.model(self.run, version, digest(data)), data)
 
     def get_model(self, blob: BlobRef) -> "Tensors":
-        """The tensors of a group. Raises BlobError."""
+        """The tensors of a group, or what a cleared run has left of them. Raises BlobError."""
         from quorate.compute.tensors import unpack  # noqa: PLC0415
 
-        return unpack(self.blobs.get(blob))
+        try:
+            return unpack(self.blobs.get(blob))
+        except BlobMissing:
+            if not (cleared := self.cleared()):
+                raise
+            return unpack(self.blobs.get(cleared.in_place_of(blob)))
 
     def get_server(self, commit: Commit) -> "Tensors":
         """The server's tensors at a version. Raises BlobError."""

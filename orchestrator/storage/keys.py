@@ -15,6 +15,7 @@ runs/<run>/own_model/<task>/...       models of one client's images, from sites 
 runs/<run>/tasks/<task>/...           tasks that are too large for the bus
 runs/<run>/start/<task>.<attempt>     descriptions, the tensors of version 0, and the results of merge tasks
 runs/<run>/final.json                 how the run ended
+runs/<run>/cleared.json               that its sums are deleted, and which models replace those of its commits
 members/<run>-<began>.json            who was in its sums; it is replaced as it grows, and outlasts the run
 """
 
@@ -102,6 +103,11 @@ def merged_model(run: str, sha256: str) -> str:
 def final(run: str) -> str:
     """How the run ended."""
     return f"{root(run)}final.json"
+
+
+def cleared(run: str) -> str:
+    """That the run has given up its sums."""
+    return f"{root(run)}cleared.json"
 
 
 def start(run: str, task_id: str, attempt: int) -> str:

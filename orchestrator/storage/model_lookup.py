@@ -159,7 +159,7 @@ def _identity(model: Path | Snapshot, wanted: Wanted) -> object:
 
     if isinstance(model, Path) and not is_file(model):
         return None
-    adapter = _adapter(model)
+    adapter = _adapter(model).for_predicting()
     client = owner_id(wanted.client or "", [*adapter.facts.groups, adapter.facts.client or ""])
     with suppress(ConfigError):
         adapter = of_group(adapter, wanted.group or adapter.facts.groups.get(client))

@@ -1,7 +1,8 @@
 """Lets a run go on: with more versions, also after it has finished; and with sites, after it has failed without them.
 
 A run with sites may also get more of them, and more time. It goes on from its last commit as if it had never ended.
-So its result is that of a run that had as many versions from the start.
+So its result is that of a run that had as many versions from the start. After its end, a run with sites needs
+`rounds.keep_sums` for that.
 `quorate run --help` lists the keys that may change.
 """
 
@@ -46,6 +47,9 @@ def reopen(commits: Commits, experiment: Experiment) -> None:
     if final and final.status != "finished" and not can_go_on:
         ended = "has failed" if final.status == "failed" else "was cancelled"
         raise ConfigError(f"run {commits.run} {ended}, so it gets no more versions")
+    if commits.cleared():
+        hint = f"start a new run with start_from: {commits.run}; with rounds.keep_sums: true, that one can be extended"
+        raise ConfigError(f"run {commits.run} cannot go on, because its sums were deleted at its end", hint=hint)
     if final is not None and last is not None and not _is_complete(commits.blobs, last):
         hint = f"start a new run from its result: start_from: {commits.run}"
         raise ConfigError(f"run {commits.run} cannot go on, because its last updates were deleted", hint=hint)

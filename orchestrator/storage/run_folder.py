@@ -26,6 +26,7 @@ from quorate.orchestrator.storage.run_listing import runs_with
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.base import canonical
+from quorate.schemas.delivery import as_result
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.events import DescribedEvent, StartedEvent, facts_of, first
 from quorate.schemas.experiment import Experiment
@@ -150,7 +151,7 @@ def adapter_file(
     from quorate.learning.linear.model_tensors import ModelTensors  # noqa: PLC0415
     from quorate.learning.standardised import OF_INNER_BLOCKS  # noqa: PLC0415
 
-    described, tensors = first(events, DescribedEvent), flatten_groups(version.tensors)
+    described, tensors = first(events, DescribedEvent), as_result(experiment, flatten_groups(version.tensors))
     evaluations = Evaluations(events)
     classes = evaluations.class_scores(version.number) if experiment.get("evaluate", {}).get("thresholds") else ()
     has_inner_blocks = bool(experiment["model"].get("inner_blocks")) and ModelTensors(tensors).has_inner_blocks
@@ -174,6 +175,7 @@ def adapter_file(
         visitors_get="main" if visitors.is_main_model(has_inner_blocks=has_inner_blocks) else None,
         doubt=ReportedDoubt(evaluations, version.number).for_model(),
         early=evaluations.early_start.model_at(version.number),
+        images_in_folds=sum(split.get("cross_validated", 0) for split in evaluations.clients.values()),
     )
     return facts, serialise(facts, tensors)
 
@@ -216,7 +218,7 @@ def present_name(facts: AdapterFacts, file: Path) -> str:
     """What commands call the run of an adapter. The folder of an export's run is found by its model."""
     if is_of_run_folder(file):
         return _name_of(file.parent) or facts.run
-    sha256 = facts.adaptations[0].file_sha256 if facts.adaptations else facts.sha256
+    sha256 = facts.adaptations[0].file_sha256 if facts.adaptations else facts.first_sha256
     names = (name for name in (facts.run, *runs_with(REPORT, FOLDER)) if _holds(FOLDER / name, facts.run, sha256))
     return next(names, facts.run)
 
@@ -225,7 +227,7 @@ def _holds(folder: Path, run: str, sha256: str) -> bool:
     for name in (ADAPTER, BEST):
         with suppress(OSError, CodecError, KeyError, ValueError):
             facts = read_metadata(folder / name)
-            if (json.loads(facts["run"]), json.loads(facts["sha256"])) == (run, sha256):
+            if (json.loads(facts["run"]), json.loads(facts.get("cut_from", facts["sha256"]))) == (run, sha256):
                 return True
     return False
 
@@ -281,7 +283,7 @@ def checked_adapter(file: Path) -> "Adapter":
     from quorate.learning.inference.adapter_file import read_adapter  # noqa: PLC0415
 
     found = read_adapter(file)
-    facts = found.facts.model_dump(mode="json")
+    facts = found.facts.model_dump(mode="json") | {"sha256": found.facts.first_sha256}
     for name, value in _expected_facts(file).items():
         if facts[name] != value:
             raise ConfigError(f"{file} is not the adapter of the run beside it: its {name} differs")

@@ -25,7 +25,7 @@ from quorate.schemas.experiment import Setting
 from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.messages import ALL, OWN
-from quorate.schemas.run_records import Commit, Event, home
+from quorate.schemas.run_records import Cleared, Commit, Event, home
 from quorate.schemas.splits import SplitRecord
 
 if TYPE_CHECKING:
@@ -71,9 +71,11 @@ class Snapshot:
 
     def adapter(self) -> "Adapter":
         """The model, as it would be read from its file."""
-        from quorate.learning.inference.adapter_file import Adapter, flatten_groups  # noqa: PLC0415
+        from quorate.compute.tensors import unpack  # noqa: PLC0415
+        from quorate.learning.inference.adapter_file import Adapter  # noqa: PLC0415
 
-        return Adapter(self._adapter_file()[0], flatten_groups(self.tensors))
+        facts, data = self._adapter_file()
+        return Adapter(facts, unpack(data))
 
     def write(self, parent: Path) -> tuple[Path, AdapterFacts]:
         """Write the folder `RUN@VERSION`, without a report. Returns it and the facts of its adapter. Raises OSError."""
@@ -144,6 +146,7 @@ class StoredRun:
         models = set(self.commits.blobs.keys(keys.uploads(run, "models")))
         likely = sorted({*map(keys.model_version, models), *committed[-1:]} & set(committed))
         commits = (self.commits.read(keys.version(run, version)) for version in likely)
+        models |= (self.commits.cleared() or Cleared()).models.keys()
         return [c.version for c in commits if all(blob.key in models for blob in c.models[c.version].values())]
 
     def newest(self, client: str | None = None) -> Snapshot:

@@ -1,4 +1,4 @@
-"""`quorate delete`: deletes a run at the coordinator, or a site's part of it. Never imports torch."""
+"""`quorate delete`: deletes a run at the coordinator, or a site's part of it. Imports torch only to trim a result."""
 
 import json
 import os
@@ -23,7 +23,7 @@ from quorate.infra.terminal import formatting
 from quorate.infra.terminal.formatting import counted, listed, print_error, print_lines
 from quorate.infra.terminal.status_line import Status
 from quorate.orchestrator.service.spool import Spool
-from quorate.orchestrator.storage import _deletion, _used_names, keys, run_folder, sum_members
+from quorate.orchestrator.storage import _deletion, _used_names, keys, run_folder, sum_members, trimming
 from quorate.orchestrator.storage._deletion import Files
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
 from quorate.orchestrator.storage.notices import send_notices_without_loop
@@ -44,6 +44,7 @@ class _Found:
 
     servers: those of `quorate up` in this folder, if the store is theirs.
     other_store: says that a store which the settings do not name may hold the run, and how to reach it.
+    untrimmed: the files of a result that stays, if they hold tensors that only serve the training.
     """
 
     run: str
@@ -52,6 +53,7 @@ class _Found:
     private: Path | None
     servers: OwnServers | None
     other_store: StoreError | None
+    untrimmed: list[Path]
 
     @property
     def is_at_coordinator(self) -> bool:
@@ -123,12 +125,13 @@ def _find(run: str, environment: Settings, site: Path | None, *, keep_result: bo
     results = [] if keep_result else _deletion.result_folders(run)
     parts = [part for part in (job, *originals, *at_site, *results) if part.files]
     other = _other_store(run, environment, servers)
-    if not (parts or objects or (servers and exists(servers.reminder(run)))):
+    untrimmed = trimming.untrimmed(run, here.private if here else None) if keep_result else []
+    if not (parts or objects or untrimmed or (servers and exists(servers.reminder(run)))):
         problem = f"run {run} has only its result here" if _deletion.has_result(run) else f"there is no run {run!r}"
         if other:
             raise ConfigError(f"{problem}, but {other.message}", hint=other.hint)
         raise ConfigError(problem, hint=Command("runs") + " lists what there is")
-    return _Found(run, parts, objects, here.private if here and at_site else None, servers, other)
+    return _Found(run, parts, objects, here.private if here and at_site else None, servers, other, untrimmed)
 
 
 def _other_store(run: str, environment: Settings, servers: OwnServers | None) -> StoreError | None:
@@ -201,6 +204,8 @@ def _listing(found: _Found, environment: Settings) -> Iterator[str]:
         place = part.place.absolute()
         shown = os.path.relpath(place) if place.is_relative_to(Path.cwd()) else place
         yield f"- {shown}: {part.what} ({counted(len(part.files), 'file')})"
+    if found.untrimmed:
+        yield f"- in the result: the tensors that only serve the training ({counted(len(found.untrimmed), 'file')})"
     if found.servers:
         yield f"- {found.servers.folder}: what the servers' files still hold of it"
 
@@ -252,6 +257,8 @@ def _delete(found: _Found, runtime: Runtime | None) -> None:
             _deletion.delete_stored(runtime, blobs, found.run)
         for part in found.parts:
             part.delete()
+    for file in found.untrimmed:
+        trimming.trim(file)
 
 
 def _erase(run: str, servers: OwnServers, environment: Settings) -> None:

@@ -20,7 +20,8 @@ from quorate.schemas.report import Report
 _EPILOG = """\
 When you continue a run, you may raise rounds.versions and lower rounds.tolerance. With real sites, you may also add
 sites, change pause_s, lower rounds.floor, and raise start_s, rounds.deadline_s and rounds.retries. If you add
-sites, you may raise in_flight, quorum and floor too.
+sites, you may raise in_flight, quorum and floor too. A finished run with real sites goes on only if it has
+rounds.keep_sums.
 
 Without min_updates, setting the floor can change the defaults of in_flight and quorum; if so, set them to their
 current values. With secure aggregation the floor cannot change, and with differential privacy neither the floor nor

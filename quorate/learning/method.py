@@ -20,6 +20,7 @@ from quorate.learning.captions import Captions
 from quorate.learning.local_steps import LocalSteps
 from quorate.learning.orchestrator_plugins import Aggregator, Fold, kept_by
 from quorate.learning.privacy.task_noise import Noise
+from quorate.schemas import delivery
 from quorate.schemas.base import Choice, Frozen, Plugin
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
@@ -30,8 +31,8 @@ from quorate.schemas.objective import Objective
 if TYPE_CHECKING:
     from quorate.learning.setting import Setting
 
-SOLVER = "solver."
-"""How the names of those tensors of a model begin that only serve its training. `start_from` leaves them behind."""
+SOLVER = delivery.SOLVER
+"""How the names of those tensors of a model begin that only serve its training. No result has them."""
 
 LEFT_OUT = SOLVER + "left_out."
 """How the names of those tensors of version 0 begin that come from the models of an earlier run's folds. Its delivered
@@ -317,17 +318,20 @@ class Method(Plugin, ABC):
     """Whether its model can have an outline of the training images (see `learning.inference._familiar`)."""
     _takes_chunks: ClassVar[bool] = False
     """Whether it trains on the `HalfFeatures` of a large owner, and on one owner at a time. Both save memory."""
+    _training_only: ClassVar[tuple[str, ...]] = ()
+    """As in its profile."""
 
     class Params(Frozen):
         """No parameters."""
 
     def __init_subclass__(cls, **options: object) -> None:
-        """Take over the two facts of a profile that a loaded method is asked for too. Drop `noisy_steps`."""
+        """Take over the facts of a profile that a loaded method is asked for too. Drop `noisy_steps`."""
         super().__init_subclass__(**options)
         if "traits" not in vars(cls) and isinstance(cls.traits, Traits) and cls.traits.noisy_steps:
             cls.traits = replace(cls.traits, noisy_steps=False)  # its own code might read the images
         if isinstance(profile := vars(cls).get("profile"), MethodProfile):
             cls.per_unit = profile.private_form or cls.per_unit
+            cls._training_only = profile.training_only
             if not profile.trains_shared and isinstance(cls.traits, Traits):  # it may be a property
                 cls.traits = replace(cls.traits, trains_shared=False)
 
@@ -489,7 +493,14 @@ class Method(Plugin, ABC):
         raise ConfigError(f"{type(self).__name__} cannot cross-validate", hint="set use_all_labels: false")
 
     def restore(self, setting: "Setting", group: str, tensors: Tensors) -> nn.Module:
-        """The model of `build` with these tensors, on the device of the class texts."""
+        """The model of `build` with these tensors, on the device of the class texts.
+
+        Those that only serve the training may be missing, as in a result. The model then lacks them too.
+        """
         module = self.build(setting, group, torch.Generator()).to(setting.texts.device)
+        for name in module.state_dict().keys() - tensors.keys():
+            if name.startswith((SOLVER, *self._training_only)):
+                owner, _, own = name.rpartition(".")
+                delattr(module.get_submodule(owner), own)
         module.load_state_dict(tensors)
         return module

@@ -12,10 +12,12 @@ from quorate.infra.plugins import load
 from quorate.learning.inference._familiar import FEWEST_IMAGES
 from quorate.learning.inference.adapter_file import Adapter, shared_part, with_weights
 from quorate.learning.inference.classifier import Classifier, attached, classifier
+from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.places import guesses, is_there
+from quorate.orchestrator.storage.whole_models import with_fold_models
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.background import Background
@@ -71,10 +73,14 @@ class Opened:
         return f"{self.run}@{facts.version}" + (f" ({whose})" if whose else "")
 
     def without(self, fold: int) -> Classifier:
-        """The model of its cross-validated run that has not learned from this fold."""
+        """The model of its cross-validated run that has not learned from this fold. Raises ConfigError."""
         facts, plugins = self.classifier.facts, self.wanted.plugins
+        tensors = shared_part(with_fold_models(self.adapter))
+        if not ModelTensors(tensors).has_folds:
+            message = f"run {self.run} has learned from all its images, and the store lacks the models of its folds"
+            raise ConfigError(message, hint="name a folder of other pictures")
         method = load("quorate.learning.methods", facts.method, allowed=plugins)
-        shared = Adapter(facts.model_copy(update={"client": None}), method.without(shared_part(self.adapter), [fold]))
+        shared = Adapter(facts.model_copy(update={"client": None}), method.without(tensors, [fold]))
         return attached(shared, self.classifier.features, plugins)
 
 

@@ -15,6 +15,7 @@ from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
 from quorate.learning.training import accuracy
 from quorate.schemas.base import Choice
+from quorate.schemas.delivery import for_predicting
 from quorate.schemas.errors import PluginError
 from quorate.schemas.messages import ALL
 from tests.support.toys import client, examples, experiment, pictured, setting
@@ -176,6 +177,28 @@ def test_version_0_answers_almost_like_zero_shot(method: Method, of: Setting) ->
     data, features = client_of(method, of, "a", {}).train, client(of, "a", {}).train
     model = method.personal(of, ALL, method.init(of).tensors[ALL], {})
     assert accuracy(model, data) == pytest.approx(accuracy(Cosine(of.texts, of.scale), features), abs=0.1)
+
+
+def _answers(method: Method, of: Setting, tensors: dict, private: dict) -> torch.Tensor:
+    """Of the shared model and of an owner's."""
+    x = client_of(method, of, "a", {}).train.x[:4]
+    models = [method.personal(of, ALL, tensors, own).eval() for own in ({}, private)]
+    texts = [model.text_side(torch.eye(of.dim)) for model in models if getattr(model, "text_side", None)]
+    return torch.cat([answer.flatten() for answer in (*(model(x) for model in models), *texts)])
+
+
+def test_what_is_delivered_predicts_alike_and_has_no_tensor_to_spare(method: Method, choice: Choice, of: Setting):
+    state, updates = _round(method, of, _round(method, of, method.init(of), 0)[0], 1)
+    whole, private = state.tensors[ALL], updates["a"].private if method.has_personal_models else {}
+    delivered = for_predicting(choice.name, whole)
+    with torch.no_grad():
+        answers = _answers(method, of, delivered, private)
+        assert answers.equal(_answers(method, of, whole, private))
+        exported = method.personal(of, ALL, delivered, private).state_dict()
+        assert for_predicting(choice.name, exported).keys() == exported.keys()
+        for name, tensor in delivered.items():
+            spoiled = delivered | {name: torch.full_like(tensor, math.nan)}
+            assert not answers.equal(_answers(method, of, spoiled, private)), f"no prediction needs {name}"
 
 
 def test_the_initial_state_depends_on_the_seed_only(choice: Choice, of: Setting) -> None:

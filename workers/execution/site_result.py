@@ -15,6 +15,8 @@ from quorate.infra.plugins import load
 from quorate.infra.queues.bus import delivery_id
 from quorate.learning.linear.personal_model import folder_name
 from quorate.learning.pipeline import of_method
+from quorate.schemas.base import digest
+from quorate.schemas.delivery import as_result
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, DataError
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ClientResult, Header, Split, Task
@@ -23,7 +25,7 @@ from quorate.schemas.site_records import KeptEvaluation
 from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.execution.resources import MAX_LOGGED, Resources
 from quorate.workers.execution.site import Site, shared_domains
-from quorate.workers.governance.kept_results import FACTS, MODEL, PERSONAL, PRIVATE, KeptResults
+from quorate.workers.governance.kept_results import FACTS, MODEL, PERSONAL, PRIVATE, KeptResults, worth_keeping
 from quorate.workers.governance.ledger import Ledger
 
 log = structlog.get_logger()
@@ -59,7 +61,7 @@ def keep_delivered(task: Task, resources: Resources, site: Site) -> None:
     setting = resources.read_setting(task.setting)
     load("quorate.learning.methods", setting.experiment.method, allowed=resources.allowed)
     backbone = resources.features(setting.experiment.model.backbone).backbone
-    if not _has_model(task, site):
+    if not _has_model(task, resources, site):
         _keep(task, resources, site, (), clients={site.name: Split()}, held_out={}, domains={})
     log.info("kept the model of a run that has finished without this site", version=task.base)
     if backbone.fingerprint != setting.fingerprint:
@@ -77,26 +79,40 @@ def _unknown_classes(setting: Setting, site: Site, resources: Resources) -> list
 
 
 def _keep(task: Task, resources: Resources, site: Site, results: Sequence[ClientResult], **of_owners: Any) -> None:
-    model, setting = task.inputs["model"], resources.read_setting(task.setting)
+    model, setting = _model(task, resources), resources.read_setting(task.setting)
     is_split = bool(setting.experiment.secure_aggregation) and Ledger(site.data.private).has_split_numbers(task.run)
     kept = KeptEvaluation(
         run=task.run, site=site.name, version=task.base, group=task.group, time=time.time(), code_version=__version__,
-        setting=setting, model=model.blob.sha256, results=tuple(results), split_numbers=is_split, **of_owners,
+        setting=setting, model=_model_id(task, resources), results=tuple(results), split_numbers=is_split, **of_owners,
     )  # fmt: skip
-    tensors = prefixed(MODEL, resources.model(model)) | _of_clients(task, results, PrivateFiles(site.data.private))
+    own = _of_clients(task, results, PrivateFiles(site.data.private))
+    tensors = prefixed(MODEL, model) | worth_keeping(setting.experiment.method.name, own)
     KeptResults(site.data.private).write(kept, pack(tensors, {FACTS: kept.model_dump_json()}))
 
 
 def keep_early_result(task: Task, resources: Resources, results: Sequence[ClientResult]) -> None:
     """As `keep_result`, unless the site has that model: a task that comes twice must not replace its whole result."""
-    if resources.site and not _has_model(task, resources.site):
+    if resources.site and not _has_model(task, resources, resources.site):
         keep_result(task, resources, results)
 
 
-def _has_model(task: Task, site: Site) -> bool:
+def _model(task: Task, resources: Resources) -> Tensors:
+    """What the site keeps of the task's model."""
+    experiment = resources.read_setting(task.setting).experiment
+    return as_result(experiment.model_dump(mode="json"), resources.model(task.inputs["model"]))
+
+
+def _model_id(task: Task, resources: Resources) -> str:
+    """The digest of that as a blob. So it is the same before and after the run has cleared its store."""
+    sent, model = task.inputs["model"], _model(task, resources)
+    return sent.blob.sha256 if len(model) == len(resources.model(sent)) else digest(pack(model))
+
+
+def _has_model(task: Task, resources: Resources, site: Site) -> bool:
+    wanted = (task.group, _model_id(task, resources))
     with suppress(ConfigError):  # a damaged file is replaced
         kept = KeptResults(site.data.private).read(task.run, task.base)
-        return (task.group, task.inputs["model"].blob.sha256) in {(one.group, one.model) for one in kept.values()}
+        return wanted in {(one.group, one.model) for one in kept.values()}
     return False
 
 

@@ -5,8 +5,10 @@ A site cannot know which version is the last, so it keeps the newest ones. `keep
 
 import re
 import time
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
+from typing import TypeVar
 
 from pydantic import ValidationError
 
@@ -14,7 +16,9 @@ from quorate.infra.disk.file_status import matching
 from quorate.infra.disk.files import store_errors, write_whole
 from quorate.infra.formats.safetensors_header import read_metadata
 from quorate.schemas.base import NAME, digest
+from quorate.schemas.delivery import for_predicting
 from quorate.schemas.errors import CodecError, ConfigError
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.site_records import KeptEvaluation
 from quorate.workers.governance.approvals import experiment_hash
 from quorate.workers.governance.run_states import RunNotice, ending_of
@@ -29,6 +33,17 @@ FACTS = "evaluation"
 
 MODEL, PRIVATE, PERSONAL = "model/", "private/{}/", "personal/{}/"
 """Prefixes of the tensors in a file: the group's model, and a client's private state and personal model."""
+
+
+T = TypeVar("T")
+
+
+def worth_keeping(method: str, tensors: Mapping[str, T]) -> dict[str, T]:
+    """Return those tensors of a file that predict. A method from outside may have personal models without saying so."""
+    uses_state = ":" in method or profile_of(method).has_personal_models
+    needed = for_predicting(method, tensors)
+    is_state = re.compile(PRIVATE.format("[^/]+")).match
+    return {name: t for name, t in tensors.items() if (uses_state if is_state(name) else name in needed)}
 
 
 class KeptResults:

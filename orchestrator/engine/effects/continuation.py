@@ -11,7 +11,7 @@ from quorate.learning.method import Method, State
 from quorate.orchestrator.experiment import _earlier_classes, starting_model
 from quorate.orchestrator.experiment.renamed_classes import Renames
 from quorate.orchestrator.experiment.start_differences import Differences
-from quorate.orchestrator.storage import _lineage
+from quorate.orchestrator.storage import _lineage, whole_models
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.experiment import Setting
@@ -62,7 +62,7 @@ class Continuation:
         """Record where the run starts, what has become of the classes, and the warnings."""
         earlier = self._adapter.facts
         experiment = self.agreed.experiment
-        facts = earlier.model_dump(mode="json", include={"run", "version", "sha256"})
+        facts = earlier.model_dump(mode="json", include={"run", "version"}) | {"sha256": earlier.first_sha256}
         if self._differs:
             facts["differs"] = self._differs
         elif not self._differences.keeps_meaning():
@@ -91,7 +91,7 @@ class Continuation:
 
     @cached_property
     def _adapter(self) -> Adapter:
-        return starting_model.read(str(self.agreed.experiment.start_from))
+        return whole_models.whole(starting_model.read(str(self.agreed.experiment.start_from)), self.commits.blobs)
 
     @cached_property
     def _stored(self) -> State | None:

@@ -1,6 +1,7 @@
 """Sends the model of a finished run to the sites that never joined it. The others get it with their last evaluation.
 
-Its URLs may die before a site returns. So a resumed run also sends the model to those whose last scores it lacks.
+Its URLs may die before a site returns, and a cleared run deletes what they lead to. So a resumed or a cleared run also
+sends the model to those whose last scores it lacks.
 Everything follows from the store. So a run that was interrupted here, or is resumed later, sends the model again.
 """
 
@@ -12,7 +13,7 @@ from quorate.orchestrator.engine.effects.publisher import Publisher
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import VISITORS
-from quorate.schemas.run_records import Commit, Final, OpenTask, home
+from quorate.schemas.run_records import Cleared, Commit, Final, OpenTask, home
 
 log = structlog.get_logger()
 
@@ -25,7 +26,8 @@ def send_to_absent_sites(
     if isinstance(runtime.bus, LocalBus) or not (has_result and (last := commits.last())):
         return
     publisher = Publisher(final.run, experiment, runtime.blobs, runtime.bus)
-    models = last.models[last.version]
+    cleared = commits.cleared() or Cleared()
+    models = {group: cleared.in_place_of(blob) for group, blob in last.models[last.version].items()}
     groups = {site: _group_of_visitor(site, last) for site in _absent_sites(experiment, commits, last)}
     for site, group in (groups | (_unscored_sites(commits, last) if again else {})).items():
         task = OpenTask(
@@ -45,16 +47,27 @@ def _group_of_visitor(site: str, last: Commit) -> str:
     return VISITORS if VISITORS in models else home(site, last.assignment, models)
 
 
+def awaits_evaluation(commits: Commits, final: Final, *, has_personal_models: bool) -> bool:
+    """Whether a site has not scored the last version, and a delivery of one joint model would not serve it."""
+    last = commits.last()
+    unscored = _unscored_groups(commits, last) if last and final.status == "finished" else {}
+    return any(has_personal_models or len(groups) > 1 for groups in unscored.values())
+
+
 def _unscored_sites(commits: Commits, last: Commit) -> dict[str, str]:
-    """The group of each site that has joined, but not scored the last version. A delivery has only one model."""
+    """The group of each site that has not scored the last version. A delivery has only one model."""
+    return {site: groups.pop() for site, groups in _unscored_groups(commits, last).items() if len(groups) == 1}
+
+
+def _unscored_groups(commits: Commits, last: Commit) -> dict[str, set[str]]:
+    """The groups of each site that has joined, but not scored the last version."""
     scored = {e.client for e in commits.journal() if (e.event, e.version) == ("evaluated", last.version)}
-    group_by_site = {}
+    found = {}
     for d in last.descriptions:
-        groups = {home(client, last.assignment, last.models[last.version]) for client in d.clients}
-        is_unscored = scored.isdisjoint(d.clients | d.held_out) and d.site not in last.refused
-        if d.site and is_unscored and len(groups) <= 1:
-            group_by_site[d.site] = groups.pop() if groups else _group_of_visitor(d.site, last)
-    return group_by_site
+        if d.site and scored.isdisjoint(d.clients | d.held_out) and d.site not in last.refused:
+            groups = {home(client, last.assignment, last.models[last.version]) for client in d.clients}
+            found[d.site] = groups or {_group_of_visitor(d.site, last)}
+    return found
 
 
 def _absent_sites(experiment: Experiment, commits: Commits, last: Commit) -> list[str]:

@@ -48,7 +48,7 @@ def failing_the_run() -> Iterator[None]:
 def earlier_run(context: Context) -> EarlierRun | None:
     """Return the run that the experiment starts from."""
     with failing_the_run():
-        return starting_model.earlier_run(context.plan.experiment)
+        return starting_model.earlier_run(context.plan.experiment, context.commits.blobs)
 
 
 # --- the setting

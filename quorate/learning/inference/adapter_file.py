@@ -19,6 +19,7 @@ from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.adapter import PERSONAL, PRIVATE, AdapterFacts
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import Choice
+from quorate.schemas.delivery import for_predicting
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.validation_errors import error_text
@@ -40,7 +41,14 @@ class Adapter:
 
     def with_tensors(self, tensors: Tensors, **changes: object) -> "Adapter":
         """Other tensors with their hash, and with these facts changed."""
-        return Adapter(self.facts, tensors).with_facts(sha256=fingerprint(tensors), **changes)
+        return Adapter(self.facts, tensors).with_facts(sha256=fingerprint(tensors), cut_from=None, **changes)
+
+    def for_predicting(self) -> "Adapter":
+        """The same model without the tensors that only serve the training."""
+        needed = for_predicting(self.facts.method.name, self.tensors)
+        if len(needed) == len(self.tensors):
+            return self
+        return self.with_tensors(needed).with_facts(cut_from=self.facts.sha256)
 
 
 def read_adapter(path: Path) -> Adapter:

@@ -27,7 +27,7 @@ from quorate.learning.inference.adapter_file import Adapter, is_own, personal_st
 from quorate.learning.inference.tuned_tower import TunedTower
 from quorate.learning.linear.personal_model import PersonalModel, fits
 from quorate.learning.linear.visitors import can_mix, with_zero_shot
-from quorate.learning.method import ONCE, Method
+from quorate.learning.method import Method
 from quorate.learning.objectives import log_odds
 from quorate.learning.opening import with_opening
 from quorate.learning.setting import Setting, agree
@@ -39,6 +39,7 @@ from quorate.schemas import experiment
 from quorate.schemas.adapter import PRIVATE, AdapterFacts
 from quorate.schemas.advice import Flag, Wording
 from quorate.schemas.base import Choice
+from quorate.schemas.delivery import for_predicting
 from quorate.schemas.errors import ConfigError, DataError, PluginError
 from quorate.schemas.experiment import Experiment, Model
 from quorate.schemas.messages import ALL
@@ -271,6 +272,7 @@ def classifier(adapter: Adapter, cache: Path, allowed: Collection[str] | None = 
 def attached(adapter: Adapter, features: Features, allowed: Collection[str] | None = ()) -> Classifier:
     """Attach the adapter to its backbone, with the class texts of its run. See `classifier` for the rest."""
     facts = adapter.facts
+    adapter = Adapter(facts, for_predicting(facts.method.name, adapter.tensors))  # an export would hold the rest
     setting = agree(_setting(facts), features)
     method: Method = _loaded("quorate.learning.methods", facts.method, allowed)
     if facts.standardised:
@@ -349,13 +351,13 @@ def _contradiction(adapter: Adapter, method: Method, setting: Setting, shared: T
         return "the adapter has either the name or the tensors of an owner, but not both"
     if facts.group is not None and not method.traits.groups:
         return f"the adapter is the variant {facts.group}, but the method has no variants"
-    if personal and _form(shared) != _form(next(iter(method.init(setting).tensors.values()))):
+    if personal and _form(shared, facts) != _form(next(iter(method.init(setting).tensors.values())), facts):
         return "the names or shapes of its tensors differ from those of version 0"
     return ""
 
 
-def _form(tensors: Tensors) -> dict[str, torch.Size]:
-    return {name: t.shape for name, t in tensors.items() if not name.startswith(ONCE)}
+def _form(tensors: Tensors, facts: AdapterFacts) -> dict[str, torch.Size]:
+    return {name: t.shape for name, t in for_predicting(facts.method.name, tensors).items()}
 
 
 def _loaded(package: str, choice: Choice, allowed: Collection[str] | None) -> Any:

@@ -11,8 +11,8 @@ Four folds also set the temperature, which the second one tests. An owner's own 
 fold, and then fitted on all four others. The personal model that it keeps is tuned on all folds. The own model that a
 site shares has learned from all its images, which favours it a little.
 
-Adapter files and exports hold the candidates of all models, which `start_from` needs. The models of the folds then
-start from the first candidates of the earlier ones, and only model 0 gets stand-ins.
+Only the store holds the candidates of all models. With them, the models of the folds of a run with `start_from` begin
+as the first candidates of the earlier ones, and only model 0 gets stand-ins. Without them, it tests only on new images.
 """
 
 from collections.abc import Collection, Sequence

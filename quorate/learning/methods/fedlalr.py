@@ -83,7 +83,9 @@ class FedLalr(LocalTraining):
         "nothing unless a codec or a transform has changed the moments",
         "the form that merges v^ by its maximum (corollary 3) is missing",
     )
-    profile = MethodProfile(standardised_params={"lr": 3e-4, "auto_steps": True})
+    profile = MethodProfile(
+        standardised_params={"lr": 3e-4, "auto_steps": True}, training_only=("first_moment.", "second_moment.")
+    )
     traits = Traits(means=(FIRST, SECOND), objectives=OBJECTIVES, standardised=True)
 
     class Params(AutoSteps):

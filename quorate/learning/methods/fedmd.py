@@ -59,7 +59,12 @@ class FedMD(SeveralAdapters):
         "scores that arrive after their round has closed are not aggregated",
         "the shared model, with which held-out owners are evaluated, stays zero-shot",
     )
-    profile = MethodProfile(distilling_params={"digest_lr": 1e-4}, has_personal_models=True, trains_shared=False)
+    profile = MethodProfile(
+        distilling_params={"digest_lr": 1e-4},
+        has_personal_models=True,
+        trains_shared=False,
+        training_only=("drawn", "learnt", "scores", "round"),
+    )
     traits = Traits(needs_public=True, lossy=False, aggregates=False, standardised=True)
 
     class Params(AdaptersOfClients):

@@ -89,7 +89,7 @@ def adapt(
     step = Adaptation(
         parent=parent.name,
         parent_sha256=parent.adapter.facts.sha256,
-        file_sha256=run_folder.checked_adapter(parent.file).facts.sha256,
+        file_sha256=run_folder.checked_adapter(parent.file).facts.first_sha256,
         images=len(y),
         contents="".join(sorted(set(labelled.images.contents))),
         new_classes=classes[len(known) :],

@@ -231,7 +231,7 @@ def new_export(opened: Opened, to: Path, lineage: object, clients: dict[str, Ada
 
 
 def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool) -> str:
-    adapter, model, wanted = opened.adapter, opened.classifier, opened.wanted
+    adapter, model, wanted = opened.adapter.for_predicting(), opened.classifier, opened.wanted
     report, events = read_report(opened.file.parent / run_folder.REPORT), read_journal(opened.file.parent)
     environment, tag = settings.read(), _export.tag(adapter.facts.backbone)
     is_personal = wanted.client is None and not report.privacy and has_personal_models(adapter.facts.method.name)
@@ -291,6 +291,7 @@ def load_arguments(tag: tuple[str, str] | None, up: str = "", fit: Fit | None = 
 
 def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str, more: dict[str, object]) -> None:
     """Write one model: as a program, as tensors, and with load.py. more: the last entries of config.json."""
+    adapter = adapter.for_predicting()
     facts = _shown(adapter.facts)
     config = facts.model_dump(mode="json")
     config |= {"feature_size": model._image_features.backbone.dim, "logit_scale": model.features.scale()}

@@ -1,14 +1,17 @@
-"""Exports an export again, which adds an ONNX model where the run is not at hand."""
+"""Exports an export again, where the run is not at hand: to add an ONNX model, or to drop what does not predict."""
 
 import shutil
 from pathlib import Path
 
 from quorate.infra.disk.file_status import exists, is_dir, is_file, resolve
+from quorate.learning.inference.adapter_file import read_adapter, serialise
+from quorate.learning.inference.classifier import attached
 from quorate.learning.inference.onnx_model import TEXT_SIDE
 from quorate.models import _folder
 from quorate.models._model_files import TOKENIZER
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
+from quorate.use.description import CONFIG
 from quorate.use.export._card_privacy import EXACT_AT_SITE
 from quorate.use.export.model_card import onnx_content
 from quorate.use.export.onnx_files import ONNX, write_onnx
@@ -47,6 +50,8 @@ def copy_export(opened: Opened, to: Path, *, onnx: bool, single_output: bool) ->
         for path in filter(exists, (source / name for name in names)):
             copy = shutil.copytree if is_dir(path) else shutil.copyfile
             copy(path, part / path.name)
+        for file in sorted(part.rglob(run_folder.ADAPTER)):
+            _trim(file, opened, part / CARD)
         if onnx:
             difference = write_onnx(opened, part, single_output=single_output)
             flags = () if single_output else opened.classifier._flags.names
@@ -55,6 +60,18 @@ def copy_export(opened: Opened, to: Path, *, onnx: bool, single_output: bool) ->
     if opened.classifier.tuned_tower and not exists(to / _folder.WEIGHTS):
         notes.append(f"{source} has no files for open_clip or PEFT; to get them, export its run, {opened.run}")
     return "\n".join(notes)
+
+
+def _trim(file: Path, opened: Opened, card: Path) -> None:
+    """Write a model of the copy anew, if it has tensors that only serve the training. Its program has them too."""
+    whole = read_adapter(file)
+    if (needed := whole.for_predicting()) is whole:
+        return
+    file.write_bytes(serialise(needed.facts, needed.tensors))
+    model = attached(needed, opened.classifier.features, opened.wanted.plugins)
+    file.with_name("adapter.pt2").write_bytes(model.program())
+    for text in filter(is_file, (file.with_name(CONFIG), card)):
+        text.write_bytes(text.read_bytes().replace(whole.facts.sha256.encode(), needed.facts.sha256.encode()))
 
 
 def _add_row(card: Path, row: str) -> None:
