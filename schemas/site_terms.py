@@ -1,42 +1,53 @@
-"""On which terms a site takes part in a private run. The coordinator uses them only to warn: the site decides."""
+"""On which terms a site takes part. The coordinator uses them only to propose and to check a run: the site decides."""
 
-import operator
 from collections.abc import Iterator, Mapping
 from math import floor
-from typing import Literal
+from typing import Self
 
 from pydantic import Field
 
 from quorate.schemas.base import Frozen
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.policy import DELTA
+from quorate.schemas.experiment import SiteData
+from quorate.schemas.policy import BUDGET, Policy
 
 ENROL_AGAIN = "a new key holder must enrol every site again: run `quorate key-holder enrol` there"
 """The cure for a site that refuses a run because it is enrolled with another key holder."""
 
 
 class SiteTerms(Frozen):
-    """What a site tells its coordinator before any run.
+    """What a site tells its coordinator before any run. The defaults are those of a new site.
 
-    epsilon, delta, unit, same_members: as in its policy. left: the largest epsilon of a new run with that delta.
-    needs_masks: it refuses runs without them. has_groups: each image has a patient; None if the site does not tell.
+    policy: without its backbones, which may be paths. left: the largest epsilon of a new run with the policy's delta.
+    threshold: that of its enrolment with a key holder; None without one.
     is_enrolled_elsewhere: the key holder has another key than the enrolment. The coordinator works that out.
     """
 
-    epsilon: float | None = Field(default=None, gt=0)
-    left: float = Field(default=0.0, ge=0, le=1e9)
-    delta: float = DELTA
-    unit: Literal["auto", "image", "group"] = "image"
-    is_enrolled: bool = False
-    needs_masks: bool = False
-    has_groups: bool | None = None
-    same_members: bool = Field(default=False, exclude_if=operator.not_)
+    policy: Policy = Policy()
+    left: float = Field(default=BUDGET, ge=0, le=1e9)
+    threshold: int | None = None
     is_enrolled_elsewhere: bool = Field(default=False, exclude=True)
+
+    @classmethod
+    def of(cls, site: SiteData, left: float = 0.0) -> Self:
+        """Return those of a site.yaml."""
+        policy = site.policy.model_copy(update={"backbones": None})
+        return cls(policy=policy, left=min(left, 1e9), threshold=site.key_holder.threshold if site.key_holder else None)
+
+    @property
+    def is_enrolled(self) -> bool:
+        """Whether the site has been enrolled with a key holder."""
+        return self.threshold is not None
+
+    @property
+    def needs_masks(self) -> bool:
+        """Whether only masked updates leave. At the level `noise`, an enrolment only allows shares of the noise."""
+        return self.policy.needs_masks or (self.is_enrolled and self.policy.level != "noise")
 
     @property
     def budget(self) -> str:
         """What is left, in words; empty without a budget."""
-        return f"epsilon {rounded_down(self.left):g} of {self.epsilon:g} left" if self.epsilon else ""
+        total = self.policy.epsilon
+        return f"epsilon {rounded_down(self.left):g} of {total:g} left" if total else ""
 
 
 def rounded_down(epsilon: float) -> float:
@@ -47,46 +58,22 @@ def rounded_down(epsilon: float) -> float:
 def lacking_enrolment(sites: Mapping[str, SiteTerms]) -> list[str]:
     """Return those that need it for a masked run. A key holder that has enrolled one site takes no others."""
     is_needed = any(terms.is_enrolled for terms in sites.values())
-    return sorted(name for name, terms in sites.items() if (terms.epsilon or is_needed) and not terms.is_enrolled)
+    unenrolled = {name: terms for name, terms in sites.items() if not terms.is_enrolled}
+    return sorted(name for name, terms in unenrolled.items() if is_needed or terms.policy.level != "none")
 
 
 def remarks(sites: Mapping[str, SiteTerms]) -> Iterator[str]:
-    """Yield a line on each site that has a budget or a demand, or lacks an enrolment."""
-    lacking = lacking_enrolment(sites)
+    """Yield a line on each site, with its level, its budget, and any enrolment that it lacks."""
+    may_mask = any(terms.is_enrolled or terms.needs_masks for terms in sites.values())
+    lacking = lacking_enrolment(sites) if may_mask else []
     for name, terms in sorted(sites.items()):
-        said = [f"has {terms.budget}"] if terms.epsilon else []
+        said = [f"has {terms.budget}"] if terms.budget else []
+        said += [f"is at the level {terms.policy.level}"]
         said += ["needs an enrolment for runs with masks"] if name in lacking else []
-        said += [_enrol_again(name)] if terms.is_enrolled_elsewhere else []
-        said += ["demands the same members in every masked sum"] if terms.same_members else []
-        if said:
-            yield f"{name} {', and '.join(said)}"
+        said += [enrol_again(name)] if terms.is_enrolled_elsewhere else []
+        yield f"{name} {', and '.join(said)}"
 
 
-def obstacles(experiment: Experiment, sites: Mapping[str, SiteTerms]) -> dict[str, str]:
-    """Return why sites will not take part in a new run of the experiment, each with the cure."""
-    lacking = lacking_enrolment(sites) if experiment.secure_aggregation else []
-    found = {name: list(_against(experiment, sites[name])) for name in experiment.sites or () if name in sites}
-    for name in found.keys() & lacking:
-        found[name].append(f"is not enrolled (at the key holder: quorate key-holder enrol {name})")
-    for name in found if experiment.secure_aggregation else ():
-        found[name] += [_enrol_again(name)] if sites[name].is_enrolled_elsewhere else []
-    return {name: f"{name} {', and '.join(reasons)}" for name, reasons in found.items() if reasons}
-
-
-def _enrol_again(site: str) -> str:
+def enrol_again(site: str) -> str:
+    """Return what follows the name of a site that is enrolled elsewhere."""
     return f"is enrolled with another key holder (enrol it again at the present one: quorate key-holder enrol {site})"
-
-
-def _against(experiment: Experiment, terms: SiteTerms) -> Iterator[str]:
-    privacy = experiment.privacy
-    if terms.needs_masks and not experiment.secure_aggregation:
-        yield "sends only masked updates (set secure_aggregation: true)"
-    if not terms.epsilon:
-        return
-    if privacy is None or not privacy.is_per_unit or (terms.unit == "group" != privacy.unit):
-        yield f"requires privacy per {terms.unit} (`quorate init --epsilon` writes such a run)"
-    elif privacy.delta > terms.delta:
-        yield f"allows delta {terms.delta:g} at most (lower privacy.delta)"
-    elif privacy.epsilon > terms.left + 1e-9:
-        cure = "lower privacy.epsilon" if rounded_down(terms.left) else "leave the site out"
-        yield f"has {terms.budget}, but the run needs {privacy.epsilon:g} ({cure})"

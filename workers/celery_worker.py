@@ -283,7 +283,7 @@ def main(
     if site is not None and data is not None:
         from quorate.workers.execution.site import _with_classes  # noqa: PLC0415
 
-        checked, classes, objective, has_groups = _with_classes(data, site, settings.cache)
+        checked, classes, objective = _with_classes(data, site, settings.cache)
         Ledger(checked.private).check()
         claim = _as_site(state, site, checked, on_look)
     process = _logging_process(node, site, data)
@@ -299,7 +299,7 @@ def main(
     with claim:
         if site and process.is_confined:  # only with the claim is it clear that these are the site's data
             announce_classes(settings.state_url, site, checked, classes, objective)
-            process.terms = TermsAnnouncer(site, checked, has_groups=has_groups)
+            process.terms = TermsAnnouncer(site, checked)
             process.terms.announce(settings.state_url)
         return run_worker(app, name=process.node, queue=queue(site), processes=process.processes)
 

@@ -30,6 +30,9 @@ INCREMENTAL_STALENESS = 20
 LATEST_STALENESS = 3
 """Its default with `keep_latest`: a slow owner then answers once in four versions."""
 
+NOISY_STALENESS = 1
+"""Its default if each owner adds all the noise. Every version costs budget, so a slow owner has a say in half."""
+
 GPU_TASKS = 4
 """How many tasks the clients of a round are divided into if they train on GPUs: several GPUs can then share them."""
 
@@ -196,6 +199,8 @@ def _with_staleness(draft: Draft) -> Experiment:
         experiment = with_rounds(experiment, staleness=Constant(name="constant"))
     if "max_staleness" in rounds.model_fields_set:
         return experiment
+    if experiment.has_only_noise and rounds.refill == "at_close":
+        return with_rounds(experiment, max_staleness=NOISY_STALENESS)
     if traits.incremental:
         return with_rounds(experiment, max_staleness=INCREMENTAL_STALENESS)
     if rounds.keep_latest:

@@ -164,7 +164,7 @@ def against_latest_models(
     rounds = experiment.rounds
     reasons = {
         MASKS_HIDE_MODELS: experiment.secure_aggregation and not experiment.has_running_sum,
-        "with privacy, each update may count only once": experiment.privacy,
+        "with privacy, each update may count only once": experiment.privacy and not experiment.has_only_noise,
         f"method {experiment.method.name} does not simply average the owners' models": not method.averages_models,
         f"aggregator {experiment.aggregator.name} uses earlier updates in its own way": aggregator.recalls,
         "FedBuff and FedAsync have their own rules": rounds.refill == "at_arrival" or rounds.apply == "mix",

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Mapping
 
 from quorate.api.findings import Findings
+from quorate.api.site_obstacles import errors_of, obstacles
 from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced, announced_objectives, announced_terms
 from quorate.infra.sites.status import site_statuses
@@ -11,9 +12,10 @@ from quorate.schemas._site_classes import SiteClasses, lone_class_warnings, over
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events.protection import by_level
 from quorate.schemas.objective import IN_WORDS, Objective
 from quorate.schemas.protocol import WIRE, mismatch
-from quorate.schemas.site_terms import SiteTerms, obstacles
+from quorate.schemas.site_terms import SiteTerms, rounded_down
 
 _MAIN_LINES = 3
 """Lines on who has which classes, in the summary."""
@@ -21,11 +23,8 @@ _MAIN_LINES = 3
 _ABSENCES = {"offline": "is offline", "hung": "hangs, so its owner must restart it", "invited": "has not joined yet"}
 
 
-def check_sites(experiment: Experiment, findings: Findings, *, is_new_run: bool = False) -> None:
-    """Note which sites are online, their classes and their budgets, if this is the coordinator of sites with keys.
-
-    is_new_run: it is a problem if too few can take part in a private run. One that goes on has paid already.
-    """
+def check_sites(experiment: Experiment, findings: Findings) -> None:
+    """Note which sites are online, their classes and their terms, if this is the coordinator of sites with keys."""
     if not experiment.sites or (environment := keyed_settings()) is None:
         return
     known = {s.name: s for s in site_statuses(environment)}
@@ -52,7 +51,7 @@ def check_sites(experiment: Experiment, findings: Findings, *, is_new_run: bool 
     _compare_objectives(experiment, announced_objectives(environment, set(experiment.sites) & set(sites)), findings)
     _compare_classes(experiment, announced(environment, set(experiment.sites) & set(sites)), findings)
     if not experiment.evaluate.all_images:
-        _compare_terms(experiment, announced_terms(environment, sites), online if is_new_run else (), findings)
+        _compare_terms(experiment, announced_terms(environment, sites), online, findings)
 
 
 def checked_sites(experiment: Experiment) -> Findings:
@@ -67,18 +66,29 @@ def checked_sites(experiment: Experiment) -> Findings:
 def _compare_terms(
     experiment: Experiment, terms: Mapping[str, SiteTerms], certain: Collection[str], findings: Findings
 ) -> None:
-    """Note who lacks budget or an enrolment. certain: the sites whose obstacles will hold."""
-    sites, lacking = experiment.sites or (), obstacles(experiment, terms)
-    for site in sites:
-        if site in terms and terms[site].budget and site not in lacking:
-            findings.add_fact(f"{site} has {terms[site].budget}", is_main=True)
-    demanding = [site for site in sites if site in terms and terms[site].same_members]
-    if demanding and experiment.secure_aggregation:
-        findings.warnings.append(f"{listed(demanding)}: policy.same_members makes every round wait for all sites")
-    refusing, privacy = [site for site in lacking if site in certain], experiment.privacy
-    if refusing and privacy and privacy.is_per_unit and len(sites) - len(refusing) < experiment.rounds.floor:
-        findings.problems += (ConfigError(f"a new run cannot start: {lacking.pop(site)}") for site in refusing)
-    findings.warnings += lacking.values()
+    """Note the levels and the budgets, and who rules the run out. certain: the sites whose terms are up to date."""
+    asked = {site: terms[site] for site in experiment.sites or () if site in terms}
+    if asked:
+        findings.add_fact(f"levels: {by_level({site: own.policy.level for site, own in asked.items()})}", is_main=True)
+    refusing = obstacles(experiment, terms)
+    for site, own in asked.items():
+        if own.budget and site not in refusing:
+            _compare_budget(experiment, site, own, findings)
+    willing = len(experiment.sites or ()) - sum(site in certain for site in refusing)
+    if willing < min(experiment.fewest_at_start, len(experiment.sites or ())):
+        findings.problems += errors_of(refusing)
+    else:
+        findings.warnings += map(str, errors_of(refusing))
+
+
+def _compare_budget(experiment: Experiment, site: str, terms: SiteTerms, findings: Findings) -> None:
+    """Too little is no problem yet: a run that goes on has paid already, and for a new one the owner is asked."""
+    needed = experiment.privacy.epsilon if experiment.privacy else 0.0
+    if needed <= terms.left + 1e-9:
+        findings.add_fact(f"{site} has {terms.budget}", is_main=True)
+        return
+    cure = "lower privacy.epsilon, or " if rounded_down(terms.left) else ""
+    findings.warnings.append(f"{site} has {terms.budget}, but the run needs {needed:g} ({cure}ask its owner for more)")
 
 
 def _vote_warnings(experiment: Experiment, sites: SiteClasses) -> list[str]:

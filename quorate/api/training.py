@@ -14,7 +14,6 @@ from quorate.infra import logs, settings
 from quorate.infra.terminal.formatting import print_note, print_warning
 from quorate.infra.terminal.host_commands import spelled
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.method_profile import profile_of
 from quorate.schemas.migrations.experiments import about_defaults
 
 if TYPE_CHECKING:
@@ -123,8 +122,6 @@ def init(
     training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
     training = replace(training, test=named_test(test))
     proposal = _propose(images, html, choices, training, fields=fields, verbose=verbose)
-    for warning in _replaced_arguments(training, {}):
-        print_warning(warning)
     for note in about_defaults(defaults):
         print_note(note)
     return experiment_dict.as_dict(proposal)
@@ -132,12 +129,6 @@ def init(
 
 def _replaced_arguments(training: "Training", changes: Mapping[str, Any]) -> Iterator[str]:
     """Yield a warning for each argument that the experiment does not use. changes: those of `run`."""
-    is_replaced = training.epsilon and training.method and not profile_of(training.method).allows_privacy_per_image
-    if is_replaced and "method" not in changes:
-        yield (
-            f"method={training.method!r} is not used: with epsilon every weight gets noise, so only the linear head of "
-            "logistic is offered; leave out epsilon or method"
-        )
     for argument, section in (("backbone", "model"), ("epsilon", "privacy")):
         asked = getattr(training, argument)
         change = changes.get(section, {})

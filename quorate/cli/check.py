@@ -106,7 +106,7 @@ def _check_experiment(
     plan = checked_plan(experiment, environment)
     document = yaml.safe_dump(with_defaults(plan), sort_keys=False, allow_unicode=True)
     check_experiment(plan, environment, findings)
-    check_sites(experiment, findings, is_new_run=True)
+    check_sites(experiment, findings)
     add_notes(resolved, findings)
     return document, "submit" if experiment.sites and Spool().service() else "run"
 

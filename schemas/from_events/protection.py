@@ -1,10 +1,12 @@
 """Says how a run is protected, and whether that makes its sites wait. Experiments are given as a journal has them."""
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, get_args
 
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.method_profile import profile_of
+from quorate.schemas.names import joined
+from quorate.schemas.policy import Level
 from quorate.schemas.privacy import unit_word
 
 
@@ -17,6 +19,12 @@ def protection_label(experiment: Mapping[str, Any]) -> str:
         parts.append(f"epsilon {privacy['epsilon']:g} per {unit_word(privacy.get('unit', 'client'))}")
         parts += ["not for the earlier model"] if experiment.get("start_from") else []
     return "; ".join(parts) or ("none" if experiment else "")
+
+
+def by_level(levels: Mapping[str, Level], most: int = 8) -> str:
+    """Return e.g. `noise at east and north; none at south`. most: the sites to name for each level."""
+    sites = {level: sorted(site for site in levels if levels[site] == level) for level in get_args(Level)}
+    return "; ".join(f"{level} at {joined(names, most)}" for level, names in sites.items() if names)
 
 
 def why_all_wait(experiment: Mapping[str, Any], known: Evaluations | None = None) -> str:

@@ -12,10 +12,12 @@ from quorate.orchestrator.experiment.fold_rules import against_auto
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.privacy.key_holder_client import invited_limit
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.site_terms import SiteTerms
 from tests.support.site_federation import command
 from tests.support.toys import paint
 
 REDIS = "redis://127.0.0.1:9/0"
+UNPROTECTED = SiteTerms(policy={"protection": "none"})
 
 
 @pytest.fixture
@@ -26,7 +28,17 @@ def keys(tmp_path, monkeypatch):
     folder = KeyFolder(Path("keys"))
     folder.init()
     (folder.path / FILE).write_text(PublicAddress(address="localhost:8443").model_dump_json())
+    announce(monkeypatch)
     return folder
+
+
+def announce(monkeypatch, **terms):
+    """The sites announce these terms, and the others the level `none`."""
+
+    def announced(_, sites):
+        return {site: terms.get(site, UNPROTECTED) for site in sites}
+
+    monkeypatch.setattr(_init_for_sites, "announced_terms", announced)
 
 
 def join(keys, *names, role="site"):
@@ -93,7 +105,7 @@ def test_a_replaced_experiment_is_kept_and_its_lost_protection_is_named(keys):
     assert Path("joint.yaml.old").read_text() == old
 
 
-def test_masks_need_three_sites_and_a_key_holder_that_has_joined(keys):
+def test_masks_need_a_key_holder_that_has_joined_and_stay_when_a_site_leaves(keys):
     join(keys, "north", "south", "1")
     keys.invite("holder", "key-holder", REDIS, REDIS)
     assert "no invited key holder has joined" in written()[1]
@@ -103,7 +115,7 @@ def test_masks_need_three_sites_and_a_key_holder_that_has_joined(keys):
     assert joint.model.backbone.name == "small" and not joint.model.inner_blocks
     keys.remove("1")
     two, said = written("--to", "may.yaml", file="may.yaml")
-    assert not two.secure_aggregation and two.name == "may" and "3 sites or more" in said
+    assert two.secure_aggregation and two.name == "may" and "updates are masked" in said
 
 
 def test_another_method_asks_all_sites_or_is_refused(keys):

@@ -86,12 +86,12 @@ def check_site(path: Path, name: str, cache: Path) -> SiteData:
     return _with_classes(path, name, cache)[0]
 
 
-def _with_classes(path: Path, name: str, cache: Path) -> tuple[SiteData, tuple[str, ...], Objective, bool]:
-    """As `check_site`, with the classes and the objective of the data, and whether each image has a group."""
+def _with_classes(path: Path, name: str, cache: Path) -> tuple[SiteData, tuple[str, ...], Objective]:
+    """As `check_site`, with the classes and the objective of the data."""
     site = read_site(path)
     try:
         owners = read_owners(site.data, seed=0, cache=cache, site=name)
-        return site, owners.classes, owners.objective, owners.has_groups
+        return site, owners.classes, owners.objective
     except DataError as e:
         e.message = f"site {name}: {e.message}"
         raise

@@ -46,30 +46,21 @@ def announce_classes(
 
 
 class TermsAnnouncer:
-    """Keeps a site's announced terms up to date. Like heartbeats, they are not recorded in the ledger.
+    """Keeps a site's announced terms up to date. They say nothing of its images, and are not recorded in the ledger."""
 
-    has_groups: each of the site's images has a patient or another group.
-    """
-
-    def __init__(self, name: str, site: SiteData, *, has_groups: bool) -> None:
-        self._name, self._policy, self._ledger = name, site.policy, Ledger(site.private)
-        self._is_enrolled = bool(site.key_holder)
+    def __init__(self, name: str, site: SiteData) -> None:
+        self._name, self._site, self._ledger = name, site, Ledger(site.private)
         self._key_holder = site.key_holder.public_key if site.key_holder else ""
-        self._has_groups = has_groups if is_announcing(site.policy) else None
         self._announced: SiteTerms | None = None
 
     def terms(self) -> SiteTerms:
         """Return today's terms. A site whose ledger is damaged has nothing left."""
-        policy, is_enrolled = self._policy, self._is_enrolled
+        policy = self._site.policy
         try:
             left = self._ledger.spending().left(policy, policy.delta) if policy.epsilon else 0.0
         except LedgerError:
             left = 0.0
-        return SiteTerms(
-            epsilon=policy.epsilon, left=min(left, 1e9), delta=policy.delta, unit=policy.unit, is_enrolled=is_enrolled,
-            needs_masks=policy.needs_masks or is_enrolled, has_groups=self._has_groups,
-            same_members=policy.same_members,
-        )  # fmt: skip
+        return SiteTerms.of(self._site, left)
 
     def announce(self, url: str) -> None:
         """Send them if they have changed."""

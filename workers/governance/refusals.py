@@ -19,11 +19,11 @@ from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.exposure import Notice
 from quorate.schemas.messages import Task
 from quorate.schemas.objective import ABSENT, UNKNOWN
-from quorate.schemas.policy import Policy
+from quorate.schemas.policy import RUN_EPSILON, Policy
 from quorate.schemas.presets import has_narrow_preset
-from quorate.schemas.privacy import Enrolment, Privacy
+from quorate.schemas.privacy import Enrolment, Privacy, unit_word
 from quorate.schemas.site_records import SentRecord
-from quorate.schemas.site_terms import ENROL_AGAIN, rounded_down
+from quorate.schemas.site_terms import ENROL_AGAIN, SiteTerms, rounded_down
 from quorate.schemas.validation_errors import shorten
 from quorate.workers.governance.ledger import Charges
 from quorate.workers.governance.spending import RunKey, RunSpending, Spending
@@ -46,13 +46,22 @@ def raise_first(broken: Iterator[Refused]) -> None:
 
 def of_task(site: SiteData, task: Task, experiment: Experiment) -> Iterator[Refused]:
     """The rules that need neither the data nor the ledger."""
-    policy, method = site.policy, experiment.method.name
     if task.kind == "merge":  # it would read whatever folder the experiment calls `public`
         yield Refused("a site does not refine merged models", hint="that is work for the pool")
+    for backbone in _backbones(experiment):
+        yield from of_backbone(site.policy, backbone)
+    yield from of_experiment(SiteTerms.of(site), experiment)
+    if site.key_holder and experiment.secure_aggregation:
+        yield from _of_key_holder(site.key_holder, task)
+    if site.policy.same_members and task.kind == "train":
+        yield from _of_members(task.notice or Notice(), experiment)
+
+
+def of_experiment(terms: SiteTerms, experiment: Experiment) -> Iterator[Refused]:
+    """The rules that need only what a site announces, so that `check` and `init` can apply them too."""
+    policy, method = terms.policy, experiment.method.name
     if policy.methods is not None and not {method, PRIVATE_FORMS.get(method)} & set(policy.methods):
         yield Refused(f"this site's policy does not allow method {shorten(method)!r}", hint=_allowed(policy.methods))
-    for backbone in _backbones(experiment):
-        yield from of_backbone(policy, backbone)
     if has_narrow_preset(experiment.method.params) and not policy.inner_blocks:
         hint = "set method.params.preset: default and model.inner_blocks: false"
         yield Refused("this site's policy does not allow the means and deviations of preset narrow", hint=hint)
@@ -63,14 +72,13 @@ def of_task(site: SiteData, task: Task, experiment: Experiment) -> Iterator[Refu
         yield Refused("this site's policy does not allow inner blocks", hint="set model.inner_blocks: false")
     if experiment.method_profile.sums_validation_images and experiment.rounds.versions and not policy.cross_validation:
         yield Refused("this site's policy keeps its validation images out of the sums", hint="use method fedavg")
-    if (policy.needs_masks or site.key_holder) and not experiment.secure_aggregation:
+    if terms.needs_masks and not experiment.secure_aggregation:
         yield Refused("this site sends only masked updates", hint=_how_to_mask(experiment))
-    if site.key_holder:
-        yield from _of_enrolment(site.key_holder, task, experiment)
-    if policy.same_members and task.kind == "train":
-        yield from _of_members(task.notice or Notice(), experiment)
-    if policy.epsilon:
-        yield from _of_privacy(site, experiment)
+    if experiment.secure_aggregation and experiment.rounds.floor < (terms.threshold or 0):
+        hint = "raise rounds.floor, and add a site if they are too few"
+        yield Refused(f"this site needs sums of {terms.threshold} or more updates", hint=hint)
+    if policy.level == "noise":
+        yield from _of_privacy(terms, experiment)
     if experiment.evaluate.counts_validation and not policy.allows_all_counts:
         hint = "leave out evaluate.score and evaluate.thresholds"
         yield Refused("this site's policy does not let counts per class choose the result", hint=hint)
@@ -179,9 +187,7 @@ def _class_counts(owner: "Owner", *, counts_absent: bool) -> Iterator[int]:
         yield from chain(*((matrix == value).sum(axis=0) for value in (ABSENT, UNKNOWN)))
 
 
-def _of_enrolment(enrolment: Enrolment, task: Task, experiment: Experiment) -> Iterator[Refused]:
-    if experiment.rounds.floor < enrolment.threshold:
-        yield Refused(f"this site needs sums of {enrolment.threshold} or more updates", hint="raise rounds.floor")
+def _of_key_holder(enrolment: Enrolment, task: Task) -> Iterator[Refused]:
     key = task.protection.public_key if task.protection else ""
     if (task.protection or task.kind == "train") and key != enrolment.public_key:
         yield Refused("this site is enrolled with another key holder", hint=ENROL_AGAIN)
@@ -196,17 +202,17 @@ def _of_members(notice: Notice, experiment: Experiment) -> Iterator[Refused]:
         yield Refused(f"this site has policy.same_members, but {exposure}", hint="change that, or ask its owner")
 
 
-def _of_privacy(site: SiteData, experiment: Experiment) -> Iterator[Refused]:
+def _of_privacy(terms: SiteTerms, experiment: Experiment) -> Iterator[Refused]:
     """A site can only vouch for noise that it adds and accounts for itself, which rules out the unit `client`."""
-    policy, privacy = site.policy, experiment.privacy
+    policy, privacy = terms.policy, experiment.privacy
     if privacy is None or not privacy.is_per_unit or (policy.unit, privacy.unit) == ("group", "image"):
-        hint = f"set privacy: {{epsilon: ..., unit: {policy.unit}}} in the experiment"
+        hint = f"set privacy: {{epsilon: {min(RUN_EPSILON, policy.epsilon or RUN_EPSILON):g}}} in the experiment"
         if experiment.evaluate.all_images:  # `evaluate --at`, for which the user has written no experiment
             hint = "send its owner an export, to run `quorate evaluate` there"
-        yield Refused(f"this site's policy requires differential privacy per {policy.unit}", hint=hint)
+        yield Refused(f"this site's policy requires differential privacy per {unit_word(policy.unit)}", hint=hint)
     elif privacy.delta > policy.delta:
         yield Refused(f"this site's policy allows delta {policy.delta:g} at most", hint="lower privacy.delta")
-    if experiment.secure_aggregation and not site.key_holder:
+    if experiment.secure_aggregation and not terms.is_enrolled:
         message = "with masks this site adds only a share of the noise, so its policy needs an enrolment"
         yield Refused(message, hint="enrol the site with the key holder, or leave out secure_aggregation")
 

@@ -2,7 +2,8 @@
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from itertools import chain
 from pathlib import Path
 
 import yaml
@@ -20,6 +21,7 @@ from quorate.schemas.advice import Command
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import DEFAULT_METHODS, Objective
+from quorate.schemas.policy import Policy
 
 TOO_LARGE = "with {} classes, masked updates would be too large for the key holder"
 FEWER_CANDIDATES = ("{priors: [0.5]}", "{priors: [0.5], penalties: [0.03], whitened_penalties: []}")
@@ -30,6 +32,7 @@ WHY_FEDCLIP = (
     "with dozens of classes, logistic is more accurate, but its masked rounds wait for every site",
 )
 
+WITHOUT_INNER_BLOCKS = "\n  inner_blocks: false  # a site's policy allows neither\n  standardise: false"
 CLASSES = "\n  # classes: [CLASS, CLASS]  # then a site with another class cannot take part"
 TEXT = """\
 # `quorate check --verbose` shows all other settings with their defaults.
@@ -38,7 +41,7 @@ sites: {sites}
 model:
   backbone: {backbone}{inner_blocks}{classes}
 {method}{public}
-secure_aggregation: {masks}  # with masks the coordinator sees sums of updates, and each site's scores
+secure_aggregation: {masks}  # with masks, the coordinator sees only sums of updates
 {options}"""
 
 
@@ -53,20 +56,24 @@ def joint_experiment(
     objective: Objective = "single_label",
     private: PrivateRun | None = None,
     public: str = "",
+    policies: Collection[Policy] = (),
 ) -> tuple[str, Experiment]:
     """The text and its experiment. backbone: as `Training` takes it; by default that for photographs.
 
     masks: with an invited key holder. classes, objective: as the sites have announced them.
-    method: if the user has named one. public: the folder of public images, as the file names it. Raises ConfigError.
+    method: if the user has named one. public: the folder of public images, as the file names it.
+    policies: those of the sites. Raises ConfigError.
     """
-    can_spare_a_site = masks and len(sites) > MASKS_FROM
-    chooses_fedclip = not method and can_spare_a_site and _suits_narrow(backbone, objective, private)
-    method = method or ("fedclip" if chooses_fedclip else DEFAULT_METHODS[objective])
+    can_spare_a_site = masks and len(sites) > MASKS_FROM and not any(policy.needs_masks for policy in policies)
+    has_inner_blocks = all(policy.inner_blocks for policy in policies)
+    may_choose = not method and has_inner_blocks and all(policy.methods is None for policy in policies)
+    chooses_fedclip = may_choose and can_spare_a_site and _suits_narrow(backbone, objective, private)
+    method = method or ("fedclip" if chooses_fedclip else allowed_method(objective, policies))
     parts = {
         "name": json.dumps(name),
         "sites": json.dumps(list(sites)),
         "masks": json.dumps(masks),
-        "inner_blocks": "",
+        "inner_blocks": "" if has_inner_blocks else WITHOUT_INNER_BLOCKS,
         "classes": "" if objective == "captions" else CLASSES,
         "public": public_text(public) if public else "",
         **new_experiment.common_texts(method, backbone or SIGLIP, objective, private),
@@ -81,6 +88,13 @@ def joint_experiment(
     raise ConfigError(TOO_LARGE.format(f"{classes:,}"), hint=hint)
 
 
+def allowed_method(objective: Objective, policies: Collection[Policy]) -> str:
+    """Return the default method, or else one that all policies allow. If there is none, it is the default again."""
+    lists = [policy.methods for policy in policies if policy.methods is not None]
+    wanted = (DEFAULT_METHODS[objective], "fedclip", *chain(*lists))
+    return next((method for method in wanted if all(method in allowed for allowed in lists)), wanted[0])
+
+
 def _suits_narrow(backbone: str | None, objective: Objective, private: PrivateRun | None) -> bool:
     """Whether FedCLIP would get its preset `narrow`."""
     return backbone not in new_experiment.BUNDLED and objective == "single_label" and not private
@@ -90,7 +104,7 @@ def _ever_smaller(parts: dict[str, str], classes: int) -> Iterator[str]:
     """The text as it is, then without inner blocks, and then with fewer and fewer candidates."""
     yield TEXT.format(**parts)
     why = TOO_LARGE.format(f"{classes:,}")
-    if parts["backbone"] not in new_experiment.BUNDLED:
+    if parts["backbone"] not in new_experiment.BUNDLED and not parts["inner_blocks"]:
         parts = parts | {"inner_blocks": f"\n  inner_blocks: false  # {why}"}
         yield TEXT.format(**parts)
     for params in FEWER_CANDIDATES:

@@ -27,7 +27,7 @@ from quorate.discovery.options import Option
 from quorate.discovery.reading import Choices
 from quorate.discovery.show.central_test import CentralSource, read_central_test
 from quorate.discovery.show.confirmation import Confirmation
-from quorate.discovery.show.private_run import PrivateRun, training_owners
+from quorate.discovery.show.private_run import PrivateRun, is_one_clipped_sum, training_owners
 from quorate.discovery.show.public_folder import public_lines, public_text, without_public
 from quorate.infra import settings
 from quorate.infra.disk.file_status import is_dir, resolve
@@ -63,7 +63,7 @@ model:
 {method}{public}
 # secure_aggregation: true  # masks each update; the sums can still expose an owner
 {options}"""
-PRIVACY = "# privacy: {epsilon: 3, unit: image}  # limits what the sums show of one image, at a cost in accuracy\n"
+PRIVACY = "# privacy: {epsilon: 8}  # the noise that real sites add by default, at a cost in accuracy\n"
 AUGMENT = "# augment: [crop, flip, turn]  # if orientation is irrelevant (cells, not digits); default: [crop]\n"
 ROUNDS = "# rounds: {versions: 20}  # the most rounds of training; other keys: quorate list rounds\n"
 SCORES = {
@@ -99,14 +99,11 @@ class Training:
             hint = "write OWNER/NAME on the Hugging Face hub, MODEL:TAG of open_clip, or small for icons"
             raise ConfigError(f"the backbone {shorten(self.backbone)!r} is unknown", hint=hint)
         needs_public = self.method and load("quorate.learning.methods", Choice(name=self.method)).traits.needs_public
-        if self.public and self.epsilon:
-            hint = advise("leave out {} or {}", Flag("public"), Flag("epsilon"))
-            raise ConfigError("a private run uses no public images", hint=hint)
         if self.public and not needs_public:
             subject = f"method {self.method}" if self.method else "the default method"
             hint = advise("use {}, feddf or perada; or leave out {}", Flag("method", "fedmd"), Flag("public"))
             raise ConfigError(f"{subject} uses no public images", hint=hint)
-        if needs_public and not (self.public or self.epsilon):
+        if needs_public and not self.public:
             hint = advise("add {}, with unlabelled images that are like those of the owners", Flag("public", "FOLDER"))
             raise ConfigError(f"method {self.method} needs public images", hint=hint)
 
@@ -208,13 +205,13 @@ def propose(
     notes: tuple[str, ...] = ()
     if private:
         drawn = owners_of(found, data, seed=0, independent=True)
-        has_masks = training_owners(drawn) >= MASKS_FROM
+        has_masks = is_one_clipped_sum(method) and training_owners(drawn) >= MASKS_FROM
         text = text.replace("\n# secure_aggregation:", "\nsecure_aggregation:") if has_masks else text
         notes = (
-            *private.notes(training.method, has_masks=has_masks),
+            *private.notes(shares_noise=has_masks),
             *private.warnings(drawn, cache, has_masks=has_masks),
         )
-    if training.method:
+    if training.method or (private and found.objective == "captions"):
         _check(text, data, owners.classes)
     chosen = f"backbone {backbone}: {reason}" + (f"\nfit {fit}: {why}" if fit else "")
     confirmation = Confirmation(decision)
@@ -346,7 +343,7 @@ def common_texts(method: str, backbone: str, objective: Objective, private: Priv
         (AUGMENT if "augment" in profile_of(method).settings else "") + privacy + ROUNDS + SCORES.get(objective, "")
     )
     if private:
-        method, options = "logistic", private.text(objective)
+        options = private.text(method, objective)
     return {
         "backbone": backbone_text(backbone),
         "method": f"{objective_line}method: {method}  # others: quorate list method",

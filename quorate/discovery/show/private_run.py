@@ -1,6 +1,6 @@
-"""What `init --epsilon` chooses, and how it explains that."""
+"""The privacy that `init` chooses, for `--epsilon` or for sites at the level `noise`, and how it explains that."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
@@ -8,13 +8,11 @@ from typing import Self
 from quorate.data.splitting.owners import Owners
 from quorate.discovery.options import GIVE_GROUPS
 from quorate.discovery.twins import file_size
-from quorate.infra.terminal.formatting import listed
 from quorate.schemas.advice import Command, Flag, Wording, advise
-from quorate.schemas.errors import ConfigError
 from quorate.schemas.method_profile import profile_of
-from quorate.schemas.objective import IN_WORDS, Objective
-from quorate.schemas.policy import DELTA
-from quorate.schemas.site_terms import SiteTerms
+from quorate.schemas.objective import Objective
+from quorate.schemas.policy import DELTA, RUN_EPSILON
+from quorate.schemas.site_terms import SiteTerms, rounded_down
 
 MOST_DECODED, MOST_BYTES_DECODED = 3000, 200_000_000
 """Up to so many images and bytes, `init` also searches for copies that were saved again."""
@@ -23,51 +21,41 @@ BALANCED = "# If rare classes matter, write `method: {name: logistic, params: {c
 
 @dataclass(frozen=True)
 class PrivateRun:
-    """why_images: why it protects images and not patients; empty if it protects patients."""
+    """lacks_patients: why it protects only single images, if that is known."""
 
     epsilon: float
-    why_images: str
+    lacks_patients: str = ""
     delta: float = DELTA
 
     @classmethod
     def of_owners(cls, epsilon: float, owners: Owners) -> Self:
         """Return that of a simulation."""
-        has_some = any(any(owner.images.groups) for owner in owners.clients.values())
+        if any(any(owner.images.groups) for owner in owners.clients.values()):
+            return cls(epsilon)
         cure = Wording("name them with " + Flag("role", {"group": "FIELD"}), datasets=GIVE_GROUPS)
-        why = (
-            "some images have no patient (name one for each)"
-            if has_some
-            else advise("no patients were found ({})", cure)
-        )
-        return cls(epsilon, "" if owners.has_groups else why)
+        return cls(epsilon, advise("no patients were found ({})", cure))
 
     @classmethod
-    def of_sites(cls, epsilon: float, sites: Sequence[str], announced: Mapping[str, SiteTerms]) -> Self:
-        """Return that of real sites. A site without patients refuses to protect them before anybody is charged."""
-        terms = {site: announced.get(site, SiteTerms()) for site in sites}
-        lacking = [site for site, own in terms.items() if own.has_groups is False]
-        why = f"images lack patients at {listed(lacking)}" if lacking else ""
-        if all(own.has_groups is None for own in terms.values()):
-            why = "no site has said whether it has patients (if all do, write `unit: group`)"
-        is_demanded = any(own.unit == "group" for own in terms.values())
-        return cls(epsilon, "" if is_demanded else why, min(DELTA, *(own.delta for own in terms.values())))
+    def of_sites(cls, epsilon: float | None, terms: Collection[SiteTerms]) -> Self | None:
+        """Return the run that real sites allow; None if none of them needs noise. epsilon: the user's wish."""
+        noisy = [own for own in terms if own.policy.level == "noise"]
+        if not (epsilon or noisy):
+            return None
+        return cls(epsilon or min(map(_affordable, noisy)), delta=min([DELTA, *(own.policy.delta for own in noisy)]))
 
-    def text(self, objective: Objective) -> str:
-        """Return its lines of the experiment. Raises ConfigError."""
-        if objective != "single_label":
-            message = f"privacy per image or patient does not take {IN_WORDS[objective]}"
-            raise ConfigError(message, hint=advise("leave out {}, or give each image one class", Flag("epsilon")))
+    def text(self, method: str, objective: Objective) -> str:
+        """Return its lines of the experiment."""
         delta = "" if self.delta == DELTA else f", delta: {self.delta:.6e}"
-        unit = "image" if self.why_images else "group"
-        return f"privacy: {{epsilon: {self.epsilon:g}, unit: {unit}{delta}}}\n{BALANCED}"
+        advice = BALANCED if is_one_clipped_sum(method) and objective == "single_label" else ""
+        return f"privacy: {{epsilon: {self.epsilon:g}{delta}}}  # per patient, or else per image\n{advice}"
 
-    def notes(self, asked: str | None, *, has_masks: bool) -> Iterator[str]:
-        """Yield what was chosen. asked: the method that the user has named."""
-        unit = f"image file, because {self.why_images}" if self.why_images else "patient or other group at each owner"
-        yield f"epsilon {self.epsilon:g} protects each {unit}"
-        yield "with masks, each owner adds a share of the noise" if has_masks else "each owner adds the full noise"
-        if asked and not profile_of(asked).allows_privacy_per_image:
-            yield f"the method is logistic, not {asked}: every weight gets noise, so only a linear head is offered"
+    def notes(self, *, shares_noise: bool) -> Iterator[str]:
+        """Yield what was chosen."""
+        if self.lacks_patients:
+            yield advise(f"epsilon {self.epsilon:g} protects each image, because {{}}", self.lacks_patients)
+        else:
+            yield f"epsilon {self.epsilon:g} protects each patient at each owner, and each image without a patient"
+        yield "with masks, each owner adds a share of the noise" if shares_noise else "each owner adds the full noise"
 
     def warnings(self, owners: Owners, cache: Path, *, has_masks: bool) -> Iterator[str]:
         """Yield the lines on the images for which epsilon does not hold. Many images are not decoded for that."""
@@ -75,11 +63,23 @@ class PrivateRun:
 
         paths = [path for owner in owners.clients.values() for path in owner.images.paths]
         decodes = len(paths) <= MOST_DECODED and sum(map(file_size, paths)) <= MOST_BYTES_DECODED
-        promise = Promise(self.epsilon, self.delta, "image" if self.why_images else "group", has_masks)
+        promise = Promise(self.epsilon, self.delta, "auto", has_masks)
         yield from (f"warning: {said}" for said in WeakUnits(owners, promise, cache if decodes else None).warnings())
         if not decodes:
             finder = Wording(Command("check").quoted, datasets="the run")
             yield advise("only identical files were compared; {} also finds pictures that were saved again", finder)
+
+
+def _affordable(terms: SiteTerms) -> float:
+    """The epsilon of the site's next run. With less than half of it left, its owner had better be asked for more."""
+    usual = min(RUN_EPSILON, terms.policy.epsilon or RUN_EPSILON)
+    return min(usual, rounded_down(terms.left)) if 2 * terms.left >= usual else usual
+
+
+def is_one_clipped_sum(method: str) -> bool:
+    """Whether a private task of the method is that, so that masked owners can share the noise."""
+    profile = profile_of(method)
+    return bool(profile.private_form or profile.private_form_of)
 
 
 def training_owners(owners: Owners) -> int:

@@ -1,0 +1,96 @@
+"""Sites that each add all the noise: the rounds go on beside a slow or a dead one, and nobody spends a budget alone."""
+
+import pytest
+
+from quorate.orchestrator import run as runs
+from quorate.orchestrator.experiment.loader import plan
+from quorate.workers.governance.ledger import Ledger
+from tests.support.embedded import ignore
+from tests.support.four_sites import FOUR, images, joint
+from tests.support.hospitals import Trouble
+from tests.support.slow_encoder import SLOW_BACKBONE
+from tests.support.ticking import Crash, Work, ticking
+
+__all__ = ["images", "ticking"]
+
+VERSIONS = 10
+SLOW_S = 6.0
+
+
+def private(sites=FOUR, rounds=None, **changes):
+    rounds = {"versions": VERSIONS} | (rounds or {})
+    return joint(sites=sites, method="logistic", privacy={"epsilon": 8}, rounds=rounds, **changes)
+
+
+@pytest.fixture
+def sites(ticking):
+    ticking.settings = {site: {"policy": {"protection": "noise"}} for site in FOUR}
+    return ticking
+
+
+def members(outcome):
+    return [{owner for owner, _ in event.facts["updates"]} for event in outcome.events if event.event == "closed"]
+
+
+def training_s(outcome):
+    asked = min(event.at for event in outcome.events if event.event == "asked")
+    return max(event.at for event in outcome.events if event.event == "closed") - asked
+
+
+def spent(sites, site):
+    return Ledger(sites.root / site).spending().exact(1e-5)
+
+
+@pytest.mark.parametrize(("count", "quorum", "floor", "at_start"), [(2, 2, 1, 2), (3, 2, 2, 2), (8, 6, 2, 4)])
+def test_the_counts_spare_a_site_and_the_start_needs_half(count, quorum, floor, at_start):
+    made = private([f"site{n}" for n in range(count)])
+    assert (made.rounds.quorum, made.rounds.floor, made.fewest_at_start) == (quorum, floor, at_start)
+
+
+def test_shared_noise_keeps_the_floor_for_which_the_shares_are_sized():
+    rounds = private(secure_aggregation=True).rounds
+    assert (rounds.quorum, rounds.floor, rounds.max_staleness) == (4, 4, 0)
+
+
+@pytest.mark.slow
+def test_a_slow_site_counts_in_round_1_and_in_every_second_version_without_holding_up_the_rest(sites):
+    sites.seconds = dict.fromkeys(FOUR, 1.0) | {"south": SLOW_S}
+    outcome = sites.run(private())
+    has_counted = ["south" in owners for owners in members(outcome)]
+    assert has_counted == [version % 2 == 0 for version in range(VERSIONS)]
+    assert outcome.report.ledger["south"].late == 4 and not outcome.report.warnings
+    assert training_s(outcome) <= 0.75 * VERSIONS * SLOW_S
+    assert spent(sites, "south") < spent(sites, "north") == pytest.approx(8, abs=1e-3)
+
+
+@pytest.mark.slow
+def test_nobody_spends_while_a_site_still_encodes(sites):
+    sites.troubles = [Work("south", "encode", seconds=200)]
+    outcome = sites.run(private(model={"backbone": SLOW_BACKBONE}))
+    assert members(outcome) == [set(FOUR)] * VERSIONS
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("named", "dead"), [(FOUR, FOUR[2:]), (FOUR[:3], FOUR[2:3]), (FOUR[:2], FOUR[1:2])], ids=len)
+def test_dead_sites_neither_pause_nor_end_the_run(sites, named, dead):
+    sites.troubles = [Crash(site, "train", 3) for site in dead]
+    outcome = sites.run(private(named))
+    assert (outcome.report.status, outcome.report.version) == ("finished", VERSIONS)
+    assert members(outcome)[3:] == [set(named) - set(dead)] * (VERSIONS - 3)
+    assert not [event for event in outcome.events if event.event == "paused"]
+    assert training_s(outcome) < 2 * private().rounds.deadline_s
+
+
+@pytest.mark.slow
+def test_one_of_a_pair_does_not_begin_alone(sites):
+    sites.troubles = [Trouble("north", "describe", seconds=3600)]
+    outcome = sites.run(private(FOUR[:2]))
+    assert members(outcome) == [set(FOUR[:2])] * VERSIONS
+
+
+@pytest.mark.slow
+def test_a_run_without_privacy_ends_at_once_with_the_cure_and_gets_nothing(sites):
+    report = runs.execute(plan(joint(method="logistic")), sites.runtime(), "r", ignore).report
+    assert (report.status, report.version) == ("failed", 0) and sites.clock.now() < 10
+    assert "privacy: {epsilon: 8}" in report.reason and "\n" not in report.reason
+    assert {record.what for site in FOUR for record in Ledger(sites.root / site).records()} == {"refusal"}
