@@ -168,6 +168,21 @@ class Terms(Frozen):
         return f"<i{self.bits // 8}"
 
 
+Weighting = Literal["images", "uniform"]
+"""Whether owners count in a sum by their images, or all alike."""
+
+
+class MaskedSum(Frozen):
+    """What a site at the level `masks` records of the sum that an update is for.
+
+    members: its owners, sorted. images: a digest of the site's own images in it, with their labels.
+    """
+
+    members: tuple[Name, ...]
+    images: Hex32
+    weighting: Weighting
+
+
 class SealedSeed(Frozen):
     """The seed of a mask, encrypted for the key holder. It opens only with this client, this task and its terms."""
 
