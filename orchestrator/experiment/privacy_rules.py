@@ -133,6 +133,8 @@ def _per_unit(plan: Plan, unit: str) -> Iterator[str]:
 
 
 def _without_noisy_steps(method: Method) -> str:
+    if method.against_noise:
+        return method.against_noise
     if method.learns_words or not method.traits.cached:
         return "would need a pass back through a tower for each image"
     return _beyond_the_sum(method) if method.traits.pools or not method.traits.lossy else "lacks the trait noisy_steps"

@@ -299,6 +299,7 @@ class Method(Plugin, ABC):
     traits: see Traits. Params: the parameters, which an experiment sets under `method.params`.
     profile: a `MethodProfile`, if it has best values or other facts that commands read without loading it.
     needs_consent: the URLs and the code from outside of Quorate that its parameters name; a site must list them.
+    against_noise: why it lacks the trait `noisy_steps`, as words that follow its name.
     other_backbone: of a method from `variant()` that does not work on the run's backbone.
     per_unit: the name of the method that takes its place in a run with privacy per image or group.
     """
@@ -313,6 +314,7 @@ class Method(Plugin, ABC):
     named: frozenset[str] = frozenset()
     """The owners and sites that its parameters name: a name that nobody has is reported."""
     needs_consent: tuple[str, ...] = ()
+    against_noise: str = ""
     other_backbone: Choice | None = None
     _has_outline: ClassVar[bool] = False
     """Whether its model can have an outline of the training images (see `learning.inference._familiar`)."""
@@ -365,6 +367,11 @@ class Method(Plugin, ABC):
         """Whether its parameters or its recipe have `weight: uniform`."""
         settings = (self.params, getattr(self.unwrapped, "recipe", None))
         return any(getattr(of, "weight", None) == "uniform" for of in settings)
+
+    def rule_out_noise(self, reason: str) -> None:
+        """Drop the trait `noisy_steps`, because of a parameter. reason: see `against_noise`."""
+        self.traits = replace(self.traits, noisy_steps=False)
+        self.against_noise = reason
 
     def adds_own_noise(self, experiment: Experiment) -> bool:
         """Whether its owners get `Client.noise` in this experiment, so that each update is private by itself."""

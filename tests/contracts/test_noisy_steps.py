@@ -24,6 +24,10 @@ VARIANTS = [
     ("fedavg", {"adapter": "gate", "class_weight": "balanced", "epochs": 2}),
     ("fedprox", {"optimiser": "adam", "lr": 0.01, "penalty_unit": "weights", "mu": 0.5}),
     ("fedclip", {"preset": "paper"}),
+    ("fedlalr", {"lr": 0.01, "shared": "rates"}),
+    ("pfedmac", {"sent": 0.5, "outer_steps": 2}),
+    ("tripleplay", {"adapter": "sdpa", "rare": 1.0}),
+    ("feddf", {"adapters": {"all": {"adapter": "residual"}}}),
 ]
 
 
@@ -70,13 +74,22 @@ def merged(method: Method, state: State, update: Update) -> State:
     return method.merge(state, {group: fold.result()}, 1.0)
 
 
+def with_public_images(state: State) -> State:
+    """The owners of FedMD send scores for the images that a pool has drawn."""
+    model = state.tensors.get(ALL, {})
+    if "drawn" not in model:
+        return state
+    drawn = torch.randn(model["drawn"].shape, generator=torch.Generator().manual_seed(3))
+    return replace(state, tensors={ALL: model | {"drawn": drawn}})
+
+
 def versions(method: Method, of: Client) -> list[tuple[State, Update]]:
     """The incoming state and the update of each task. The owner keeps its private state."""
     state, found = method.init(of.setting), list[tuple[State, Update]]()
     for base in range(TASKS):
         update = train(method, state, of, base, found[-1][1].private if found else None)
         found.append((state, update))
-        state = merged(method, state, update)
+        state = with_public_images(merged(method, state, update))
     return found
 
 

@@ -102,6 +102,8 @@ class SeveralAdapters(Method):
         kinds = self.kinds.values()
         self.traits = replace(self.traits, mixed=any(k.other_backbone or not k.traits.cached for k in kinds))
         self.needs_consent = tuple(name for kind in kinds for name in kind.needs_consent)
+        if self.traits.mixed or self.learns_words:
+            self.rule_out_noise("has an adapter inside a tower or on another backbone")
 
     @property
     def learns_words(self) -> bool:

@@ -54,7 +54,7 @@ class FedDF(SeveralAdapters, LocalMethod):
         distilling_params={"steps": 20, "teach_lr": 1e-4},  # longer steps undo what a gate has learned
         fewest_public_images=5,  # it holds back a fifth
     )
-    traits = Traits(needs_public=True, sees_each=True, groups=True, ensembles=True, standardised=True)
+    traits = Traits(needs_public=True, sees_each=True, groups=True, ensembles=True, standardised=True, noisy_steps=True)
 
     class Params(AdaptersOfClients, Teaching):
         """The adapters, each with the parameters of `fedavg` and its `clients`, and how a worker distils.

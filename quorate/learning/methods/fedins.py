@@ -51,9 +51,10 @@ class FedIns(LocalMethod):
         "inside the tower there is none between the projection of queries, keys and values and the attention",
         "the heads start from the class texts, so that version 0 is close to zero-shot",
         "owners train on batches with AdamW, not image by image with SGD",
+        "with privacy the keys stay as they were drawn, and `match` has no effect",
     )
     profile = MethodProfile(standardised_params={"slots": 6, "chosen": 3}, model_params=("slots", "chosen", "inside"))
-    traits = Traits(standardised=True)
+    traits = Traits(standardised=True, noisy_steps=True)
 
     class Params(Recipe):
         """The pool, and how a client trains it.
@@ -79,7 +80,8 @@ class FedIns(LocalMethod):
     def __init__(self, params: Params) -> None:
         super().__init__(params)
         self.params: FedIns.Params = params
-        self.traits = replace(self.traits, cached=not params.inside)
+        if params.inside:
+            self.traits = replace(self.traits, cached=False, noisy_steps=False)
 
     def model_warnings(self, setting: Setting) -> Iterator[str]:
         """Of the recipe, and of a pool in which images have no choice."""
@@ -108,6 +110,8 @@ class FedIns(LocalMethod):
     def train(self, client: Client) -> Update:
         """Train one client, and report how evenly its images use the slots: `usage`, from 0 (one slot) to 1."""
         update = super().train(client)
+        if client.noise:
+            return update
         trained = {name: t + update.tensors[name] for name, t in client.incoming.items()}
         pool = self.restore(client.setting, client.group, trained)
         assert isinstance(pool, Pool)

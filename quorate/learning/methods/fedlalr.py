@@ -13,8 +13,19 @@ from quorate.compute.tensors import Tensors, omit
 from quorate.learning.method import Client, State, Traits, Update
 from quorate.learning.methods._local import AdapterChoice, LocalTraining, Training
 from quorate.learning.optimiser import Sgd
+from quorate.learning.privacy.noisy_gradient import NoisyGradient
 from quorate.learning.setting import Setting
-from quorate.learning.training import AutoSteps, Decay, accuracy, fit, kept_share, make_update
+from quorate.learning.training import (
+    NOISY_DISTANCE,
+    AutoSteps,
+    Decay,
+    Recipe,
+    accuracy,
+    fit,
+    image_loss,
+    kept_share,
+    make_update,
+)
 from quorate.learning.unused_params import unused_auto_steps
 from quorate.schemas.base import Choice
 from quorate.schemas.messages import ALL
@@ -23,6 +34,9 @@ from quorate.schemas.objective import OBJECTIVES
 
 FIRST, SECOND = "first_moment.", "second_moment."
 """The model holds the moments of each parameter under its name with these prefixes."""
+
+UNCORRECTED = 2.7
+"""Without bias correction, steps 5 to 30 are about so many times as long, with the default betas."""
 
 
 class AmsGrad(Sgd):
@@ -82,11 +96,12 @@ class FedLalr(LocalTraining):
         "v^ stays above the square of m / c, where c is the largest m / sqrt(v^) that AMSGrad can reach. This changes "
         "nothing unless a codec or a transform has changed the moments",
         "the form that merges v^ by its maximum (corollary 3) is missing",
+        "with privacy, both moments are those of the noisy gradients, and `auto_steps` fits the rate to the noise",
     )
     profile = MethodProfile(
         standardised_params={"lr": 3e-4, "auto_steps": True}, training_only=("first_moment.", "second_moment.")
     )
-    traits = Traits(means=(FIRST, SECOND), objectives=OBJECTIVES, standardised=True)
+    traits = Traits(means=(FIRST, SECOND), objectives=OBJECTIVES, standardised=True, noisy_steps=True)
 
     class Params(AutoSteps):
         """The adapter, and how a client trains it with AMSGrad.
@@ -142,8 +157,10 @@ class FedLalr(LocalTraining):
         optimiser = self._optimiser(module, client.incoming)
         cautious = self.traits.cached and self.params.is_automatic(client.setting.experiment)
         recipe = self.recipe.conditioned() if cautious else self.recipe
-        optimiser.lr *= kept_share(recipe, client.train)  # AMSGrad's steps are long however little there is to learn
-        loss = fit(module, client.train, recipe, client.generator("batches"), optimiser=optimiser, steps=client.steps)
+        if cautious:
+            optimiser.lr = self._automatic_lr(module, client, recipe)
+        order = client.generator("batches")
+        loss = fit(module, client.train, recipe, order, optimiser=optimiser, steps=client.steps, noise=client.noise)
         after = module.state_dict()
         after |= {FIRST + name: m for name, m in zip(names, optimiser.first, strict=True)}
         after |= {SECOND + name: v for name, v in zip(names, optimiser.second, strict=True)}
@@ -151,6 +168,14 @@ class FedLalr(LocalTraining):
         update = make_update(client, self.recipe, changed, loss=loss, validation=validation)
         rate = optimiser.lr / torch.cat([v.reshape(-1) for v in optimiser.second]).mean().sqrt()
         return replace(update, metrics=update.metrics | {"rate": float(rate)})
+
+    def _automatic_lr(self, module: nn.Module, client: Client, recipe: Recipe) -> float:
+        """AMSGrad's steps are long however little there is to learn. With noise, they get the length of SGD's."""
+        if not client.noise:
+            return self.params.lr * kept_share(recipe, client.train)
+        gradient = NoisyGradient(module, client.train.x, client.train.y, image_loss, client.noise)
+        deviation = gradient.deviation(client.noise.left / recipe.epochs)
+        return gradient.learning_rate(NOISY_DISTANCE / recipe.epochs) * deviation / UNCORRECTED
 
     def _optimiser(self, module: nn.Module, incoming: Tensors) -> AmsGrad:
         named, least = list(module.named_parameters()), self.params.eps**2

@@ -58,6 +58,7 @@ class FedMD(SeveralAdapters):
         "an owner digests the scores of the last round in the task in which it sends its next ones",
         "scores that arrive after their round has closed are not aggregated",
         "the shared model, with which held-out owners are evaluated, stays zero-shot",
+        "with privacy, an owner's own adapter takes noisy steps too, because its scores leave the owner",
     )
     profile = MethodProfile(
         distilling_params={"digest_lr": 1e-4},
@@ -65,7 +66,7 @@ class FedMD(SeveralAdapters):
         trains_shared=False,
         training_only=("drawn", "learnt", "scores", "round"),
     )
-    traits = Traits(needs_public=True, lossy=False, aggregates=False, standardised=True)
+    traits = Traits(needs_public=True, lossy=False, aggregates=False, standardised=True, noisy_steps=True)
 
     class Params(AdaptersOfClients):
         """The adapters, each with the parameters of `fedavg` and its `clients`, and what is exchanged.
@@ -140,7 +141,7 @@ class FedMD(SeveralAdapters):
             self.digest(own, self._inputs(client, "learnt"), incoming["scores"], client.generator("digest"))
         epochs = recipe.epochs if client.private else max(recipe.epochs, self.params.first_epochs)
         revisit = recipe.model_copy(update={"epochs": epochs})
-        loss = fit(own, client.train, revisit, client.generator("batches"))
+        loss = fit(own, client.train, revisit, client.generator("batches"), noise=client.noise)
         with torch.no_grad():
             drawn = self._inputs(client, "drawn")
             parts = (drawn,) if kind.traits.cached else torch.split(drawn, recipe.batch)

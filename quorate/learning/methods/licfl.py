@@ -76,7 +76,7 @@ class Licfl(LocalTraining):
         "the next round relative to those of the round before",
     )
     profile = MethodProfile(variants_param="cohorts", averages_for_visitors=True)
-    traits = Traits(sees_each=True, groups=True, objectives=OBJECTIVES, standardised=True)
+    traits = Traits(sees_each=True, groups=True, objectives=OBJECTIVES, standardised=True, noisy_steps=True)
 
     class Params(Training):
         """The adapter, how a client trains it, and how the server finds cohorts and updates their models.
@@ -107,6 +107,8 @@ class Licfl(LocalTraining):
         super().__init__(params)
         self.params: Licfl.Params = params
         self.fedopt = _fedopt.FedOpt(params.eta, params.beta1, params.beta2, params.tau)
+        if params.selection == "loss":
+            self.rule_out_noise("chooses its rule by the owners' exact losses with `selection: loss`")
 
     def param_warnings(self, experiment: Experiment) -> Iterator[str]:
         """Of what the server's rule and a fixed number of cohorts do not use."""
@@ -123,7 +125,7 @@ class Licfl(LocalTraining):
     def local(self, setting: Setting, group: str, incoming: Tensors) -> Fit:
         """The update that decides a client's cohort is not whitened, which would remove what tells clients apart."""
         fit = super().local(setting, group, incoming)
-        if group != ALL or not isinstance(fit.recipe, Conditioned):
+        if group != ALL or setting.experiment.unit_privacy or not isinstance(fit.recipe, Conditioned):
             return fit
         return replace(fit, recipe=Recipe.model_validate(fit.recipe.model_dump(exclude={"cautious"})))
 

@@ -32,6 +32,7 @@ class LocalOnly(LocalTraining):
         baseline="alone", unused_plugins=("aggregator", "codec"), has_personal_models=True, trains_shared=False
     )
     traits = Traits(objectives=OBJECTIVES)
+    against_noise = "sends no update, so it would spend the budget on nothing"
     is_cautious = True
 
     class Params(Training):

@@ -56,6 +56,7 @@ class PerAda(PenalisedTraining):
         "the pull has no factor 1/2, like the released code",
         "in the unit `step`, the pull has the weight 0.1 pull / lr, and is applied after each step",
         "late updates are discounted, but all teachers have equal weight, whichever version they started from",
+        "with privacy, the personal adapter gets no noise, because nothing of it reaches an update",
     )
     profile = MethodProfile(
         standardised_params={"adapter": "gate", "penalty_unit": "step"},  # linear heads leave nothing to distil
@@ -63,7 +64,7 @@ class PerAda(PenalisedTraining):
         fewest_public_images=5,  # it holds back a fifth
         has_personal_models=True,
     )
-    traits = Traits(needs_public=True, sees_each=True, standardised=True)
+    traits = Traits(needs_public=True, sees_each=True, standardised=True, noisy_steps=True)
     strengths = ("pull",)
     is_cautious = True
 
@@ -99,7 +100,7 @@ class PerAda(PenalisedTraining):
         recipe = self.recipe_for(client.setting)
         loss = fit(own, client.train, self.cautious_recipe(client.setting), client.generator("personal"), pull)
         sent = local_update(client, self.restore(client.setting, client.group, client.incoming), recipe)
-        metrics = sent.metrics | ({"personal_loss": loss} if math.isfinite(loss) else {})
+        metrics = sent.metrics | ({"personal_loss": loss} if math.isfinite(loss) and not client.noise else {})
         return replace(sent, metrics=metrics, private=cloned(own.state_dict()))
 
     def personal(self, setting: Setting, group: str, incoming: Tensors, private: Tensors) -> nn.Module:

@@ -3,6 +3,7 @@
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import chain, islice, repeat
 from typing import Annotated, Literal
 
@@ -11,12 +12,24 @@ from pydantic import Field, NonNegativeFloat, NonNegativeInt, PositiveFloat, Pos
 from torch import nn
 
 from quorate.compute.tensors import Tensors, cloned, norm
-from quorate.learning.method import Client, Traits, Update, first_generator
+from quorate.learning.method import Client, Examples, Traits, Update, first_generator
 from quorate.learning.methods._penalised import Penalised, PenalisedTraining
 from quorate.learning.optimiser import Sgd
 from quorate.learning.penalties import unit_length
+from quorate.learning.privacy.noisy_gradient import NoisyGradient
+from quorate.learning.privacy.task_noise import Noise
 from quorate.learning.setting import Setting
-from quorate.learning.training import Recipe, accuracy, epoch, kept_share, loss_by, make_update, one_thread
+from quorate.learning.training import (
+    NOISY_DISTANCE,
+    Recipe,
+    accuracy,
+    epoch,
+    image_loss,
+    kept_share,
+    loss_by,
+    make_update,
+    one_thread,
+)
 from quorate.learning.unused_params import is_changed, unused
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
@@ -24,6 +37,8 @@ from quorate.schemas.method_profile import MethodProfile
 
 GROWTH = 10.0
 """How many times as far from version 0 a task may end as the client's models were before."""
+
+Backward = Callable[[], None]
 
 
 class PFedMac(PenalisedTraining):
@@ -56,10 +71,11 @@ class PFedMac(PenalisedTraining):
         "the smooth L1 norm makes numbers small, not 0; `sent` says which of them are left out",
         "the edge is the worker that trains the owners of one task; each of them sends the edge's model, so edges "
         "save no uploads",
+        "with privacy, each inner step takes a noisy gradient on all images, because theta moves the shared model",
     )
 
     profile = MethodProfile(standardised_params={"penalty_unit": "weights"}, has_personal_models=True)
-    traits = Traits(seeded=True, standardised=True)
+    traits = Traits(seeded=True, standardised=True, noisy_steps=True)
     strengths = ("lam", "gamma", "shrink")
 
     class Params(Penalised):
@@ -90,7 +106,11 @@ class PFedMac(PenalisedTraining):
         edge_step: Annotated[float, Field(gt=0, le=1)] = 1.0
         weight: Literal["images", "uniform"] = "uniform"
 
-    params: Params
+    def __init__(self, params: Params) -> None:
+        super().__init__(params)
+        self.params: PFedMac.Params = params
+        if params.edge_rounds:
+            self.rule_out_noise("mixes the owners of a task with `edge_rounds`")
 
     def takes_step_unit(self, experiment: Experiment) -> bool:
         """Never, because the correlation term can cost accuracy."""
@@ -136,26 +156,19 @@ class PFedMac(PenalisedTraining):
     def _train(self, client: Client, purpose: str) -> Update:
         setting = client.setting
         recipe, origin = self.recipe_for(setting), self.origin(setting, client.group)
-        lr = kept_share(recipe, client.train) * recipe.lr / self.params.inner_steps
+        model = self.restore(setting, client.group, client.incoming)
+        losses: list[torch.Tensor] = []
+        if client.noise:
+            lr, backwards = self._noisy_steps(model, client.train, recipe, client.noise)
+        else:
+            lr = kept_share(recipe, client.train) * recipe.lr / self.params.inner_steps
+            backwards = self._batches(model, client, recipe, client.generator(purpose), losses.append)
         length = unit_length(self.penalty_unit(setting), recipe.lr)
         if (step := lr / length**2 * self.params.gamma) > self.params.rho:
             raise ConfigError(f"pfedmac: steps of lr x gamma = {step:.2g} jump over rho", hint="raise rho")
-        model = self.restore(setting, client.group, client.incoming)
         before = max(distance(t, origin) for t in (client.incoming, client.private or client.incoming))
-        order, losses = client.generator(purpose), list[torch.Tensor]()
-        batch_loss = loss_by(model, recipe, None)
-        data = batch_loss.prepared(client.train)
-
-        def on_batch(chosen: torch.Tensor) -> Callable[[], None]:
-            return lambda: losses.append(batch_loss.backward(data.x[chosen], data.y[chosen]))
-
-        def outer_steps(generator: torch.Generator) -> list[list[torch.Tensor]]:
-            epochs = chain.from_iterable(epoch(data, recipe, generator) for _ in repeat(None, self.params.outer_steps))
-            return [list(islice(epochs, self.params.outer_steps))]
-
-        (batches,) = client.steps.choose(outer_steps, order)
         model.train()
-        copy = self.solve(model, client.incoming, origin, map(on_batch, batches), lr, length=length)
+        copy = self.solve(model, client.incoming, origin, backwards, lr, length=length)
         model.eval()
         if client.private and distance(copy, origin) > GROWTH * before:
             raise ConfigError("pfedmac diverges: the model has grown tenfold in one task", hint="lower lam or eta")
@@ -167,8 +180,36 @@ class PFedMac(PenalisedTraining):
         density = self.density(own, origin, length=length)
         return replace(update, metrics=update.metrics | {"density": density}, private=own)
 
+    def _batches(
+        self, model: nn.Module, client: Client, recipe: Recipe, order: torch.Generator,
+        on_loss: Callable[[torch.Tensor], None],
+    ) -> Iterable[Backward]:  # fmt: skip
+        batch_loss = loss_by(model, recipe, None)
+        data = batch_loss.prepared(client.train)
+
+        def on_batch(chosen: torch.Tensor) -> Backward:
+            return lambda: on_loss(batch_loss.backward(data.x[chosen], data.y[chosen]))
+
+        def outer_steps(generator: torch.Generator) -> list[list[torch.Tensor]]:
+            epochs = chain.from_iterable(epoch(data, recipe, generator) for _ in repeat(None, self.params.outer_steps))
+            return [list(islice(epochs, self.params.outer_steps))]
+
+        (batches,) = client.steps.choose(outer_steps, order)
+        return map(on_batch, batches)
+
+    def _noisy_steps(
+        self, model: nn.Module, examples: Examples, recipe: Recipe, noise: Noise
+    ) -> tuple[float, Iterable[Backward]]:
+        """The learning rate, and what `solve` takes in the place of batches."""
+        p = self.params
+        steps = p.inner_steps * p.outer_steps
+        gradient = NoisyGradient(model, examples.x, examples.y, image_loss, noise)
+        automatic = gradient.learning_rate(NOISY_DISTANCE / steps)
+        lr = automatic if recipe.leaves_steps_to_noise else recipe.lr / p.inner_steps
+        return lr, repeat(partial(gradient.backward, noise.left / steps))
+
     def solve(
-        self, model: nn.Module, copy: Tensors, origin: Tensors, backwards: Iterable[Callable[[], None]], lr: float,
+        self, model: nn.Module, copy: Tensors, origin: Tensors, backwards: Iterable[Backward], lr: float,
         *, length: float = 1.0,
     ) -> Tensors:  # fmt: skip
         """Train theta, the parameters of the model, in place; returns w after the outer steps.

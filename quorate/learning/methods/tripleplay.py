@@ -109,13 +109,14 @@ class TriplePlay(LocalMethod):
         "with `model.standardise` the gate has 32 hidden units, and its second layer starts at 0",
         "cross-entropy over the classes and AdamW with a learning rate of 0.003; the released code has `loss: "
         "contrastive`, `optimiser: adam`, `lr: 5e-5`, `weight_decay: 0.2`, `smallest: 2`, `weight: uniform`",
+        "with privacy it generates no features, because each would carry many patients past the clipping",
     )
 
     profile = MethodProfile(
         standardised_params={"lr": 1e-3, "epochs": 3, "rank": 16, "alpha": 32.0},
         model_params=("adapter", "rank", "alpha"),
     )
-    traits = Traits(seeded=True, standardised=True)
+    traits = Traits(seeded=True, standardised=True, noisy_steps=True)
 
     class Params(Recipe):
         """The three parts, and how a client trains.
@@ -164,6 +165,8 @@ class TriplePlay(LocalMethod):
 
     def train(self, client: Client) -> Update:
         """Train on the client's images and on generated features, which do not count for its weight."""
+        if client.noise:
+            return super().train(client)
         examples, private = self.balanced(client)
         update = super().train(replace(client, train=examples))
         weight = float(len(client.train)) if self.params.weight == "images" else update.weight

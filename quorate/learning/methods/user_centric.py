@@ -9,13 +9,16 @@ from typing import Literal
 import structlog
 import torch
 from pydantic import Field, PositiveInt
+from torch import nn
 
 from quorate.compute.tensors import Tensors, below, flatten, norm, unflatten
-from quorate.learning.method import Client, Collector, State, Traits, Update
+from quorate.learning.method import Client, Collector, Examples, State, Traits, Update
 from quorate.learning.methods._clustering import by_silhouette
 from quorate.learning.methods._local import LocalTraining, Training
 from quorate.learning.orchestrator_plugins import Aggregator, Fold
-from quorate.learning.training import BatchLoss, batches, make_update, one_thread
+from quorate.learning.privacy.noisy_gradient import NoisyGradient
+from quorate.learning.privacy.task_noise import Noise
+from quorate.learning.training import NOISY_DISTANCE, BatchLoss, Recipe, batches, image_loss, make_update, one_thread
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.method_profile import MethodProfile
 
@@ -59,9 +62,10 @@ class UserCentric(LocalTraining):
         "a late model counts at the discount of `rounds.staleness` until its owner sends another one",
         "an owner that joins later gets the stream whose weights are most similar to its own",
         "owners do not share streams by default; at most 20 are tried, and owners with equal weights share one",
+        "with privacy, sigma comes from two noisy gradients on all images, and not from random parts",
     )
     profile = MethodProfile(variants_param="streams", averages_for_visitors=True)
-    traits = Traits(aggregates=False, sees_each=True, groups=True, means=("",), standardised=True)
+    traits = Traits(aggregates=False, sees_each=True, groups=True, means=("",), standardised=True, noisy_steps=True)
 
     class Params(Training):
         """The adapter, how an owner trains it, and how the server mixes.
@@ -87,26 +91,44 @@ class UserCentric(LocalTraining):
         update = self._probe(client) if client.group == ALL else super().train(client)
         return replace(update, tensors={NOISE: torch.zeros((), device=client.train.x.device), **update.tensors})
 
+    @one_thread()
     def _probe(self, client: Client) -> Update:
         """g and sigma, both times the learning rate: as large as an update, so that every codec suits them."""
-        recipe, count = self.recipe_for(client.setting), len(client.train)
-        incoming = client.incoming
-        batch_loss = BatchLoss(self.restore(client.setting, client.group, incoming), recipe, None)
+        recipe = self.recipe_for(client.setting)
+        module = self.restore(client.setting, client.group, client.incoming)
+        if client.noise:
+            whole, sigma = self._noisy_gradient(module, client.train, client.noise)
+        else:
+            whole, sigma = self._exact_gradient(module, client, recipe)
+        sent = make_update(client, recipe, whole, loss=math.nan, validation=math.nan)
+        return replace(sent, tensors=sent.tensors | {NOISE: torch.tensor(sigma, device=client.train.x.device)})
+
+    def _exact_gradient(self, module: nn.Module, client: Client, recipe: Recipe) -> tuple[Tensors, float]:
+        batch_loss = BatchLoss(module, recipe, None)
+        count = len(client.train)
 
         def gradient(chosen: torch.Tensor) -> Tensors:
             batch_loss.zero_grad()
             batch_loss.backward(client.train.x[chosen], client.train.y[chosen])
-            grads = {k: p.grad for k, p in batch_loss.module.named_parameters()}
-            return {k: torch.zeros_like(t) if (g := grads[k]) is None else recipe.lr * g for k, t in incoming.items()}
+            return _gradient_of(module, recipe.lr)
 
         part = recipe.model_copy(update={"batch": max(1, int(count / self.params.divisor)), "smallest": 1})
-        with one_thread():
-            whole = gradient(torch.arange(count))
-            parts = [gradient(b) for b in batches(count, part, client.generator("parts")) if len(b) == part.batch]
+        whole = gradient(torch.arange(count))
+        parts = [gradient(b) for b in batches(count, part, client.generator("parts")) if len(b) == part.batch]
         away = [norm({k: own[k] - g for k, g in whole.items()}) for own in parts]
-        sigma = math.sqrt(fmean(a * a for a in away)) if count > 1 else norm(whole)
-        sent = make_update(client, recipe, whole, loss=math.nan, validation=math.nan)
-        return replace(sent, tensors=sent.tensors | {NOISE: torch.tensor(sigma, device=client.train.x.device)})
+        return whole, math.sqrt(fmean(a * a for a in away)) if count > 1 else norm(whole)
+
+    def _noisy_gradient(self, module: nn.Module, examples: Examples, noise: Noise) -> tuple[Tensors, float]:
+        """Half the difference of two draws is as large as the noise in their mean. A part would be further away."""
+        gradient = NoisyGradient(module, examples.x, examples.y, image_loss, noise)
+        lr = NOISY_DISTANCE / (noise.clip * gradient.gain**2)  # the same for all owners, whose gradients are compared
+        share, draws = noise.left / 2, list[Tensors]()
+        for _ in range(2):
+            gradient.backward(share)
+            draws.append(_gradient_of(module, lr))
+        whole = {name: (t + draws[1][name]) / 2 for name, t in draws[0].items()}
+        away = norm({name: t - whole[name] for name, t in draws[0].items()})
+        return whole, away * math.sqrt(self.params.divisor - 1)
 
     # --- the server
 
@@ -147,6 +169,11 @@ class UserCentric(LocalTraining):
             for client in sorted(rows.keys() - known.keys()):
                 known[client] = min(sorted(means), key=lambda s: float((means[s] - rows[client]).norm()))
         return State(tensors, server | {MIXING: weights.float()}, known)
+
+
+def _gradient_of(module: nn.Module, lr: float) -> Tensors:
+    gradients = {name: p.grad for name, p in module.named_parameters()}
+    return {k: torch.zeros_like(t) if (g := gradients[k]) is None else lr * g for k, t in module.state_dict().items()}
 
 
 class Separate(Collector):

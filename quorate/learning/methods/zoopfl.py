@@ -73,6 +73,7 @@ class ZooPFL(Method):
         has_personal_models=True,
     )
     traits = Traits(standardised=True)
+    against_noise = "learns through each owner's exact embedding and output map, which couple its patients"
 
     class Params(Querying, AutoSteps):
         """The black box, the auto-encoder, and the three stages of training.

@@ -50,6 +50,10 @@ class NoisyGradient:
             parameter = self.gradients.parameters[name]
             parameter.grad = (total * (self.scales[name] * bound / self.noise.count)).view_as(parameter).to(parameter)
 
+    def deviation(self, share: float) -> float:
+        """Return that of the noise in each number of a matrix's gradient."""
+        return self.noise.deviation(share) * self.noise.clip * self.gain / self.noise.count
+
     def learning_rate(self, distance: float) -> float:
         """Return that of SGD with which a clipped gradient moves the logits this far, if the owner has many units."""
         return distance / (self.noise.clip * self.gain**2) * self.noise.count / self.noise.size
