@@ -114,8 +114,8 @@ def counts_with_only_noise(asked: int) -> dict[str, int]:
 
 
 def rounds_with_only_noise(versions: int, *, has_sites: bool) -> dict[str, Any]:
-    """Return the other settings for them. Versions cost budget, so half of them are kept for a slow or late owner."""
-    return {"rounds.min_updates": max(1, versions // 2)} | (PROPORTIONAL_GRACE if has_sites else {})
+    """Return the other settings for them. Versions cost budget, so a slow or late owner counts in more than half."""
+    return {"rounds.min_updates": versions // 2 + 1} | (PROPORTIONAL_GRACE if has_sites else {})
 
 
 def private_counts(counts: dict[str, int], *, shares_noise: bool) -> dict[str, int]:

@@ -187,7 +187,8 @@ def _counts(draft: Draft, setup: Setup) -> dict[str, int]:
     if e.has_only_noise:
         best = counts_with_only_noise(asked)
     elif e.privacy:
-        best = private_counts(best, shares_noise=has_masks and e.privacy.is_per_unit)
+        is_one_sum = e.privacy.is_per_unit and not draft.method.adds_own_noise(e)
+        best = private_counts(best, shares_noise=has_masks and is_one_sum)
     highest_floor = written.get("quorum", asked)
     floor = written.get("floor", max(min(best["floor"], highest_floor), draft.aggregator.least))
     quorum = written.get("quorum", max(best["quorum"], floor))

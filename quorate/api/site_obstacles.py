@@ -42,6 +42,5 @@ def _takes_noise(experiment: Experiment) -> bool:
     from quorate.learning.opening import load_method  # noqa: PLC0415
 
     method = load_method(experiment).unwrapped
-    return experiment.objective != "captions" and bool(
-        method.per_unit or method.traits.clips or method.traits.noisy_steps
-    )
+    clips = method.per_unit or method.traits.clips or method.traits.noisy_steps
+    return experiment.objective != "captions" and bool(clips)

@@ -78,7 +78,7 @@ def test_the_announced_rest_fits_and_no_more(tmp_path, data):
     site = Hospital(tmp_path, data, policy=EXACT)
     site.bench.do(site.task(noise=0.7 * site.noise))
     assert spent(tmp_path) == pytest.approx(integrated([0.7 * site.noise]), abs=1e-5)
-    left = TermsAnnouncer("north", site.bench.worker.site.data, has_groups=False).terms().left
+    left = TermsAnnouncer("north", site.bench.worker.site.data).terms().left
     greedy = Hospital(tmp_path, data, "w2", privacy=PRIVACY | {"epsilon": left + 0.001})
     fitting = Hospital(tmp_path, data, "w3", privacy=PRIVACY | {"epsilon": left})
     assert "left, and the run needs" in refusal(site, train(greedy, "greedy", 0))

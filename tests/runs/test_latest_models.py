@@ -150,7 +150,7 @@ def said(experiment):
     ("changes", "reason"),
     [
         ({"secure_aggregation": {"running_sum": False}, "sites": [*SITES, "west"]}, "masks hide each owner's model"),
-        ({"privacy": {"epsilon": 8}}, "with privacy, each update may count only once"),
+        ({"privacy": {"epsilon": 8, "unit": "client"}}, "with privacy, each update may count only once"),
         ({"method": "licfl"}, "method licfl does not simply average the owners' models"),
         ({"aggregator": "ca2fl"}, "aggregator ca2fl uses earlier updates in its own way"),
         ({"transforms": ["momentum"]}, "a transform mixes each update with earlier ones"),

@@ -57,8 +57,8 @@ def test_a_slow_site_counts_in_round_1_and_in_every_second_version_without_holdi
     sites.seconds = dict.fromkeys(FOUR, 1.0) | {"south": SLOW_S}
     outcome = sites.run(private())
     has_counted = ["south" in owners for owners in members(outcome)]
-    assert has_counted == [version % 2 == 0 for version in range(VERSIONS)]
-    assert outcome.report.ledger["south"].late == 4 and not outcome.report.warnings
+    assert has_counted == [True, False] * 4 + [True, True]
+    assert outcome.report.ledger["south"].late == 4 and not outcome.report.wasted_share and not outcome.report.warnings
     assert training_s(outcome) <= 0.75 * VERSIONS * SLOW_S
     assert spent(sites, "south") < spent(sites, "north") == pytest.approx(8, abs=1e-3)
 
@@ -93,4 +93,4 @@ def test_a_run_without_privacy_ends_at_once_with_the_cure_and_gets_nothing(sites
     report = runs.execute(plan(joint(method="logistic")), sites.runtime(), "r", ignore).report
     assert (report.status, report.version) == ("failed", 0) and sites.clock.now() < 10
     assert "privacy: {epsilon: 8}" in report.reason and "\n" not in report.reason
-    assert {record.what for site in FOUR for record in Ledger(sites.root / site).records()} == {"refusal"}
+    assert {record.what for site in FOUR for record in Ledger(sites.root / site).records(ignore)} == {"refusal"}

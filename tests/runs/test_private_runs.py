@@ -1,15 +1,11 @@
 """What `init --epsilon` writes, when a private run charges its sites, and what it tells the coordinator."""
 
 import pytest
-import yaml
 
 import quorate
 from quorate.api import site_checks
 from quorate.api.findings import Findings
 from quorate.api.functions import read
-from quorate.cli import _init_for_sites
-from quorate.discovery.show.joint_experiment import joint_experiment
-from quorate.discovery.show.private_run import PrivateRun
 from quorate.infra import settings
 from quorate.infra.sites.status import SiteStatus
 from quorate.infra.state_store.state import FileState
@@ -53,14 +49,21 @@ def why_it_fails(federation, experiment):
     return report.reason
 
 
-def test_init_protects_patients_shares_the_noise_and_explains_the_method(tmp_path, capsys):
+def test_init_protects_patients_and_shares_the_noise(tmp_path, capsys):
     file = table(paint(tmp_path / "own"), patient=lambda i: f"p{i // 3}")
-    written = quorate.init(file, method="fedclip", backbone="tiny", epsilon=3)
-    made, said = read(written, "r", {}), capsys.readouterr().err
-    assert (made.privacy.unit, made.method.params) == ("group", {"adaptive": True})
+    made, said = read(quorate.init(file, backbone="tiny", epsilon=3), "r", {}), capsys.readouterr().err
+    assert (made.privacy.unit, made.method.name) == ("auto", "clipped_logistic")
     assert made.secure_aggregation and made.rounds.floor == made.rounds.in_flight >= 3
-    assert "protects each patient" in said and "logistic, not fedclip" in said
-    assert quorate.init(tmp_path / "own" / "flat", backbone="tiny", epsilon=3)["privacy"] == PRIVACY
+    assert "protects each patient" in said and "a share of the noise" in said
+    assert quorate.init(tmp_path / "own" / "flat", backbone="tiny", epsilon=3)["privacy"] == {"epsilon": 3}
+    assert "no patients were found" in capsys.readouterr().err
+
+
+def test_init_keeps_a_method_that_takes_noisy_steps_and_refuses_one_that_takes_none(images):
+    made = read(quorate.init(images, method="fedclip", backbone="tiny", epsilon=3), "r", {})
+    assert (made.method.name, made.privacy.epsilon, made.secure_aggregation) == ("fedclip", 3, None)
+    with pytest.raises(ConfigError, match="method ridge"):
+        quorate.init(images, method="ridge", backbone="tiny", epsilon=3)
 
 
 @pytest.mark.parametrize("epsilon", [0, -1, float("nan"), 1e9, "3"])
@@ -69,26 +72,17 @@ def test_init_refuses_a_wrong_epsilon(images, epsilon):
         quorate.init(images, epsilon=epsilon)
 
 
-@pytest.mark.parametrize(
-    ("south", "expected"),
-    [({"has_groups": True, "delta": 1e-6}, {"unit": "group", "delta": 1e-6}), ({"has_groups": False}, {})],
-)
-def test_init_follows_the_terms_of_the_sites(south, expected):
-    terms = {"north": SiteTerms(has_groups=True), "south": SiteTerms(**south)}
-    text, made = joint_experiment("r", [*terms], "tiny", masks=False, private=PrivateRun.of_sites(3, [*terms], terms))
-    assert yaml.safe_load(text)["privacy"] == PRIVACY | expected and made.rounds.floor == 2
-    assert "needs an enrolment" in _init_for_sites._fitted_to_terms("", terms | {"east": SiteTerms(epsilon=8)})
-
-
-def test_check_submit_and_the_page_say_who_lacks_budget_or_enrolment():
-    terms = {"east": SiteTerms(epsilon=8, left=2.0006, is_enrolled=True), "north": SiteTerms()}
-    check, submit = Findings(quiet=True), Findings(quiet=True)
-    site_checks._compare_terms(private(secure_aggregation=True), terms, SITES, check)
-    site_checks._compare_terms(private(secure_aggregation=True), terms, (), submit)
-    for east, north in map(str, check.problems), submit.warnings:
-        assert "east has epsilon 2 of 8 left, but the run needs 3" in east and "north is not enrolled" in north
+def test_check_and_the_page_say_who_lacks_budget_or_enrolment():
+    east = SiteTerms(policy={"protection": "noise", "epsilon": 8}, left=2.0006, threshold=3)
+    terms = {"east": east, "north": SiteTerms(policy={"protection": "none"})}
+    online, offline = Findings(quiet=True), Findings(quiet=True)
+    site_checks._compare_terms(private(secure_aggregation=True), terms, SITES, online)
+    site_checks._compare_terms(private(secure_aggregation=True), terms, (), offline)
+    for budget, enrolment in (*online.warnings, *map(str, online.problems)), offline.warnings:
+        assert "east has epsilon 2 of 8 left, but the run needs 3" in budget and "key-holder enrol north" in enrolment
+    assert len(online.problems) == 1
     page = live_page.render(Snapshot(at=1, sites=[SiteStatus(name, "site", 1) for name in terms], terms=terms), 1)
-    assert "east has epsilon 2 of 8 left" in page and "north needs an enrolment" in page
+    assert "east has epsilon 2 of 8 left" in page and "north is at the level none, and needs an enrolment" in page
 
 
 def test_a_lone_site_spends_its_budget_only_if_the_file_asks_for_it(tmp_path, images):
@@ -96,7 +90,7 @@ def test_a_lone_site_spends_its_budget_only_if_the_file_asks_for_it(tmp_path, im
     assert "epsilon 2 of 2 left" in why_it_fails(
         Federation(tmp_path / "a", images, settings=settings), private(sites=two)
     )
-    Federation(tmp_path, images, settings=settings).run(private(sites=two, rounds={"versions": 2, "floor": 1}))
+    Federation(tmp_path, images, settings=settings).run(private(sites=two, rounds={"versions": 2, "quorum": 1}))
     assert charged(tmp_path) == pytest.approx([0, 3, 0], abs=1e-4)
 
 
