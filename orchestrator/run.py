@@ -35,7 +35,6 @@ from quorate.orchestrator.storage import clearing, keys, more_versions, personal
 from quorate.orchestrator.storage.cleanup import sweep
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits, put_once
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
-from quorate.orchestrator.storage.notices import send_last_notices
 from quorate.orchestrator.storage.outages import TRANSIENT, Backoff, OutageLog, with_retries
 from quorate.orchestrator.storage.places import moved_setting
 from quorate.orchestrator.storage.run_folder import Outcome, Version
@@ -161,7 +160,6 @@ def _run(
             clearing.clear(commits, plan.experiment, keeps_models=is_needed)
         again = (had_ended or is_cleared) and not has_personal_models
         send_to_absent_sites(plan.experiment, runtime, commits, final, again=again)
-        send_last_notices(runtime.bus, commits, final)
         withdraw_at_end(runtime.sent, final)
     _clean(commits, runtime)
     found = outcome(commits)
@@ -352,7 +350,6 @@ def _record_end(loop: Loop, commits: Commits, ending: Ending, outages: OutageLog
     number = last.version if last else 0
     if loop.rounds:
         loop.rounds.delivery.record_unanswered(at)
-        loop.rounds.versions.sums.note((), at)
     else:
         outages.record(loop.journal, at, number)
     best = loop.state.judged().best if loop.rounds and not (last and last.has_folds) else None

@@ -49,8 +49,6 @@ def privacy_conflicts(plan: Plan) -> Iterator[str]:
         )
     if e.privacy and e.evaluate.patience:
         yield "privacy does not cover evaluations, but evaluate.patience lets them choose the result; leave it out"
-    if e.privacy and e.privacy.noise_by == "clients" and not (e.secure_aggregation or e.privacy.is_per_unit):
-        yield "an owner's share of the noise is too small to hide its update; use secure_aggregation: true"
     if e.secure_aggregation and (has_own_noise or not e.privacy):  # or else privacy has named the same conflicts
         yield from _only_sums(plan, "secure_aggregation can only add up rounded updates")
     if e.secure_aggregation:
@@ -64,7 +62,7 @@ def privacy_conflicts(plan: Plan) -> Iterator[str]:
 def privacy_warnings(plan: Plan) -> Iterator[str]:
     """Warnings if masks hide too little, if the budget may be wasted, or if the noise may outweigh the updates."""
     yield from class_share_warnings(plan)
-    budget, quorum = plan.privacy_budget, plan.experiment.rounds.quorum
+    budget = plan.privacy_budget
     if budget and plan.experiment.start_from:
         uncovered = "epsilon does not cover what the model of start_from has learned, which the new model keeps"
         yield uncovered + _after_private_run(plan.experiment)
@@ -78,18 +76,25 @@ def privacy_warnings(plan: Plan) -> Iterator[str]:
         if plan.method.traits.clips:  # with noisy steps, each owner adds all the noise in any case
             yield from _needless_noise(plan.experiment)
         return
-    if budget and budget.noise_multiplier / quorum > LOUD:
+    if budget:
+        yield from _loud_noise(plan.experiment, budget.noise_multiplier)
+
+
+def _loud_noise(e: Experiment, multiplier: float) -> Iterator[str]:
+    """With privacy per owner."""
+    quorum = e.rounds.quorum
+    if multiplier / quorum > LOUD:
         yield (
-            f"the noise of this privacy budget needs about {ceil(budget.noise_multiplier / LOUD)} owners per version, "
-            f"but rounds.quorum is {quorum}, so the result may be worse than zero-shot (use more owners, a larger "
-            "epsilon or fewer participations)"
+            f"the noise of this privacy budget needs about {ceil(multiplier / LOUD)} owners per version, but "
+            f"rounds.quorum is {quorum}, so the result may be worse than zero-shot (use more owners, a larger epsilon "
+            "or fewer participations)"
         )
-    floor = plan.experiment.rounds.floor
-    excess = sqrt(quorum / floor)  # clients size their shares for a sum of `floor`
-    if budget and budget.spec.noise_by == "clients" and excess > max(1, LOUD * quorum / budget.noise_multiplier):
+    shares = e.rounds.floor if e.secure_aggregation else 1
+    if (excess := sqrt(quorum / shares)) > max(1, LOUD * quorum / multiplier):
+        cure = "raise rounds.floor" if e.secure_aggregation else "set secure_aggregation: true, and raise rounds.floor"
         yield (
             f"{quorum} owners add {excess:.2g} times the noise that is needed, because their shares must suffice in "
-            f"a sum of {floor}, so the result may be worse than zero-shot (raise rounds.floor)"
+            f"a sum of {shares}, so the result may be worse than zero-shot ({cure})"
         )
 
 

@@ -3,7 +3,8 @@
 The server gives all updates the same weight. Weights would change how much one client can move the sum, and an
 orchestrator could choose them so that a sum shows a single update. For `logistic` and in a running sum, owners weigh
 their own updates by their numbers of images. An owner has at most one update in a version.
-Updates of noisy steps are private by themselves, and come here only to have their masks removed.
+With privacy per owner, an update without a mask is clipped to what its noise explains. Those of noisy steps are private
+by themselves, and come here only to have their masks removed.
 """
 
 from collections.abc import Iterable
@@ -80,7 +81,7 @@ class Mechanism:
                 self.key_holder.check(MaskRequest(terms=self._terms(len(tensors[MASKED]), scale), seeds=seeds))
             except MaskRefused as e:
                 return Rejected(reason="key holder", detail=e.message)
-        elif self.privacy and not self._is_possible(flatten(tensors), 1):
+        elif self.is_per_unit and not self._is_possible(flatten(tensors), 1):
             return Rejected(reason="implausible", detail="the sum is too large")
         return None
 
@@ -116,8 +117,11 @@ class Mechanism:
         return words
 
     def _noisy_sum(self, updates: Iterable[Sent], count: float, length: int) -> torch.Tensor:
-        if self.key_holder is None:
+        if self.key_holder is None and self.is_per_unit:
             return sum((flatten(tensors) for *_, tensors in updates), start=torch.zeros(length))
+        if self.key_holder is None:
+            bounded = (flatten(clipping.clipped(tensors, self._largest_norm(length, 1))) for *_, tensors in updates)
+            return sum(bounded, start=torch.zeros(length))
         largest = max_value(self.experiment, self.noise_multiplier)
         words = self._unmasked(updates, self._terms(length))
         total = fixed_point.dequantise(words, largest)
@@ -132,8 +136,11 @@ class Mechanism:
             return bool((total.abs() <= HEADROOM * largest).all())
         if self.privacy is None:
             return bool((total.abs() <= 1.001 * count * largest).all())
-        std = self.client_noise * sqrt(count)
-        return float(torch.linalg.vector_norm(total)) <= count + std * (sqrt(len(total)) + 10)
+        return float(torch.linalg.vector_norm(total)) <= self._largest_norm(len(total), count)
+
+    def _largest_norm(self, length: int, count: float) -> float:
+        """With privacy per owner: of a sum of so many honest updates with their noise."""
+        return count + self.client_noise * sqrt(count) * (sqrt(length) + 10)
 
     def _summed_form(self, form: Tensors) -> Tensors:
         return form | {clipping.UNCLIPPED: torch.zeros(1)} if self.privacy and self.privacy.adaptive_clip else form

@@ -16,7 +16,6 @@ runs/<run>/tasks/<task>/...           tasks that are too large for the bus
 runs/<run>/start/<task>.<attempt>     descriptions, the tensors of version 0, and the results of merge tasks
 runs/<run>/final.json                 how the run ended
 runs/<run>/cleared.json               that its sums are deleted, and which models replace those of its commits
-members/<run>-<began>.json            who was in its sums; it is replaced as it grows, and outlasts the run
 """
 
 import re
@@ -29,9 +28,6 @@ from quorate.schemas.run_records import OpenTask
 
 UPLOADS = ("updates", "private")
 """The kinds of objects that clients upload."""
-
-MEMBERS = "members/"
-"""The prefix of the records of `sum_members`."""
 
 STACK = "_stack"
 """Stands for all clients of a task that uploads their updates together. No client can have this name."""
@@ -143,11 +139,6 @@ def task_of(document: str, run: str) -> str:
 def sum_members(run: str, version: int) -> str:
     """Which updates were unmasked for a version."""
     return f"{root(run)}updates/sum-{version}.json"
-
-
-def members(run: str, began: float) -> str:
-    """Who was in the sums of a run. With its start in Unix seconds, because a later run may get the same name."""
-    return f"{MEMBERS}{run}-{began:.6f}.json"
 
 
 def uploads(run: str, kind: str) -> str:

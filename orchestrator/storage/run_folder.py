@@ -34,6 +34,7 @@ from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.visitors import VisitorsChoice
 from quorate.schemas.migrations import causes as stored_causes
+from quorate.schemas.migrations import exposures as stored_exposures
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event, home
 from quorate.schemas.splits import SplitRecord
@@ -201,7 +202,9 @@ def read_report(path: Path) -> Report:
     return report.model_copy(update={"run": _name_of(path.parent) or report.run})
 
 
-_STORED_REPORT: TypeAdapter[Report] = TypeAdapter(Annotated[Report, BeforeValidator(stored_causes.report)])
+_STORED_REPORT: TypeAdapter[Report] = TypeAdapter(
+    Annotated[Report, BeforeValidator(stored_causes.report), BeforeValidator(stored_exposures.report)]
+)
 
 
 def stored_report(path: Path) -> Report:

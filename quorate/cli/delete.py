@@ -23,10 +23,9 @@ from quorate.infra.terminal import formatting
 from quorate.infra.terminal.formatting import counted, listed, print_error, print_lines
 from quorate.infra.terminal.status_line import Status
 from quorate.orchestrator.service.spool import Spool
-from quorate.orchestrator.storage import _deletion, _used_names, keys, run_folder, sum_members, trimming
+from quorate.orchestrator.storage import _deletion, _used_names, keys, run_folder, trimming
 from quorate.orchestrator.storage._deletion import Files
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
-from quorate.orchestrator.storage.notices import send_notices_without_loop
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.places import START, guesses
 from quorate.reports import _descent
@@ -94,8 +93,6 @@ def delete(run: str, yes: bool, keep_result: bool, site: Path | None) -> None:
         _refuse_if_in_use(found, runtime)
     if _had_sites(found, environment):
         _used_names.add(run)
-        with suppress(SettingsError):  # a site has no credentials for the store
-            sum_members.keep(connect_blobs(environment), run)
     if found.servers or has_own_store():  # so that a repetition with their settings ends well, even if nothing is left
         OwnServers(UP_FOLDER).reminder(run).touch()
     _delete(found, runtime)
@@ -221,9 +218,6 @@ def _remarks(found: _Found, environment: Settings) -> Iterator[str]:
         yield f"With these settings, the command cannot reach all of the run: {found.other_store.message}."
     if not found.is_at_coordinator:
         return
-    if _had_sites(found, environment):
-        yield "The list of the sites in its sums stays, so that later runs can warn them."
-        yield "A site that its sums have singled out is still told when it connects."
     if not found.servers:
         yield from _store_remarks(found, environment)
     if later := _descent.descendants(_descent.lineages(RunCatalog(environment), print_error), found.run):
@@ -253,7 +247,6 @@ def _delete(found: _Found, runtime: Runtime | None) -> None:
         if is_folder(job):
             (job / "submission.json").unlink(missing_ok=True)
         if runtime and blobs:
-            send_notices_without_loop(runtime, found.run)
             _deletion.delete_stored(runtime, blobs, found.run)
         for part in found.parts:
             part.delete()

@@ -149,8 +149,8 @@ def test_a_method_that_rounds_to_float32_is_found_although_the_guard_hides_it(re
     [
         {"secure_aggregation": {"running_sum": False}},
         {"secure_aggregation": {"running_sum": True}},
-        {"privacy": {"epsilon": 5}},
-        {"privacy": {"epsilon": 5, "noise_by": "clients", "adaptive_clip": {}}},
+        {"privacy": {"epsilon": 5, "unit": "client"}},
+        {"privacy": {"epsilon": 5, "unit": "client", "adaptive_clip": {}}},
     ],
 )
 def test_sums_of_32_bits_have_no_pattern(record, changes):

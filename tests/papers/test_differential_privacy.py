@@ -13,6 +13,7 @@ from quorate.orchestrator.privacy.masked_sum import unmasked_sum
 from quorate.orchestrator.privacy.mechanism import CLIP
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.privacy import AdaptiveClip, Privacy, Terms
+from quorate.workers.privacy.protected_update import max_value
 from tests.support.protected_round import QUIET, Round, random_update
 
 RARE = 1e-9
@@ -56,9 +57,11 @@ def test_a_contribution_has_norm_1_at_most_and_stands_for_the_clipped_update(len
     torch.testing.assert_close(clipping.to_update(contribution, 0.5, adaptive), random_update(0, min(length, 0.5)))
 
 
-def test_rounding_under_a_mask_never_lengthens_a_contribution(tmp_path):
+def test_rounding_under_a_mask_never_lengthens_a_contribution(tmp_path, monkeypatch):
+    monkeypatch.setattr(noise, "gaussian", lambda length, _: torch.zeros(length))
     round_ = Round(tmp_path, privacy=QUIET | {"clip": 1}, masked=True)
-    sent = [round_.send(client, {"w": torch.tensor([1.6, -1.6]) / fixed_point.LEVELS}) for client in "abc"]
+    step = max_value(round_.mechanism.experiment, QUIET["noise_multiplier"]) / fixed_point.LEVELS
+    sent = [round_.send(client, {"w": torch.tensor([1.6, -1.6]) * step}) for client in "abc"]
     assert list(unmasked_sum(sent, Terms(run="r", length=2, threshold=3), round_.mechanism.key_holder)) == [3, -3]
 
 
@@ -66,8 +69,15 @@ def test_the_server_clips_the_update_of_a_client_that_did_not(tmp_path):
     round_ = Round(tmp_path, privacy=QUIET | {"clip": 2}, quorum=4)
     sent = [("a", "t", {"w": torch.tensor([3e6, 4e6])}), ("b", "t", {"w": torch.tensor([0.5, 0.0])})]
     step, _ = round_.mechanism.step(sent, 2, {"w": torch.zeros(2)}, {})
-    # ((0.6, 0.8) + (0.5, 0)) * clip 2 / quorum 4, although only two have arrived; the noise is 0.005
-    assert step["w"].tolist() == pytest.approx([0.55, 0.4], abs=0.045)
+    bound = 1 + 0.01 * (sqrt(2) + 10)  # a clipped update and its noise
+    # times clip 2 / quorum 4, although only two have arrived; the server adds no noise
+    assert step["w"].tolist() == pytest.approx([(0.6 * bound + 0.5) / 2, 0.8 * bound / 2])
+
+
+def test_an_update_without_a_mask_leaves_its_owner_with_all_the_noise(tmp_path):
+    round_ = Round(tmp_path, privacy=QUIET | {"noise_multiplier": 2})
+    *_, sent = round_.send("a", {"w": torch.zeros(100_000)})
+    assert RARE < stats.chi2.cdf(float((sent["w"] / 2).square().sum()), 100_000) < 1 - RARE
 
 
 def test_the_noise_is_normal_and_ignores_seeds():
@@ -80,17 +90,16 @@ def test_the_noise_is_normal_and_ignores_seeds():
 @pytest.mark.parametrize(
     ("masked", "more", "clients", "factor"),
     [
-        (False, {}, 3, 1),
-        (False, {}, 5, 1),
-        (True, {}, 5, 1),
+        (False, {}, 3, sqrt(3)),  # without masks, each owner adds all of it
+        (False, {}, 5, sqrt(5)),
         (True, {"noise_multiplier": 2e5}, 3, 1e5),
-        (True, {"noise_by": "clients"}, 3, 1),
-        (True, {"noise_by": "clients"}, 5, sqrt(5 / 3)),  # shares are made for the floor of 3
-        (False, {"adaptive_clip": {"budget_share": 0.36}}, 3, 1 / 0.8),
+        (True, {}, 3, 1),
+        (True, {}, 5, sqrt(5 / 3)),  # shares are made for the floor of 3
+        (False, {"adaptive_clip": {"budget_share": 0.36}}, 3, sqrt(3) / 0.8),
     ],
 )
 def test_the_noise_on_the_sum_is_multiplier_times_clip(tmp_path, masked, more, clients, factor):
-    privacy = {"epsilon": 8, "noise_multiplier": 2, "clip": 0.25} | more
+    privacy = {"epsilon": 8, "unit": "client", "noise_multiplier": 2, "clip": 0.25} | more
     step, _ = Round(tmp_path, privacy=privacy, masked=masked, quorum=5).step([{"w": torch.zeros(100_000)}] * clients)
     chi_square = float((5 * step["w"] / (2 * 0.25 * factor)).square().sum())
     assert RARE < stats.chi2.cdf(chi_square, 100_000) < 1 - RARE

@@ -128,7 +128,9 @@ def test_with_privacy_the_run_takes_the_default_gate_and_no_moments_leave():
     def says_moments(experiment):
         return any("deviation" in item.what for item in disclosures(experiment.model_dump(mode="json")))
 
-    private = by_default(privacy={"epsilon": 8}, method={"name": "fedclip", "params": {"lr": 0.1}}).experiment
+    private = by_default(
+        privacy={"epsilon": 8, "unit": "client"}, method={"name": "fedclip", "params": {"lr": 0.1}}
+    ).experiment
     assert private.method.params == {"lr": 0.1} and not private.use_all_labels
     assert says_moments(by_default().experiment) and not says_moments(private)
 

@@ -78,7 +78,7 @@ def test_all_conflicts_come_at_once_and_no_fallback_is_announced(command, quorat
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
-        ({"privacy": {"epsilon": 3}}, "rounds.floor is 5, but only 3 owners can train"),
+        ({"privacy": {"epsilon": 3, "unit": "client"}}, "rounds.floor is 5, but only 3 owners can train"),
         ({"aggregator": "krum"}, "aggregator krum needs 5 updates, but only 3 owners can train"),
     ],
 )

@@ -120,7 +120,7 @@ def test_the_best_version_is_exported(tmp_path, monkeypatch):
 
 def test_validation_chooses_nothing_under_differential_privacy(images, tmp_path):
     with pytest.raises(ConfigError, match="privacy does not cover evaluations"):
-        plan(peaked(images, patience=1, privacy={"epsilon": 8}))
-    made = peaked(images, 1, privacy={"epsilon": 8})
+        plan(peaked(images, patience=1, privacy={"epsilon": 8, "unit": "client"}))
+    made = peaked(images, 1, privacy={"epsilon": 8, "unit": "client"})
     with pytest.raises(ConfigError, match="has no best version"):
         run_folder.best_in(run_folder.save(run(made, tmp_path), made, tmp_path))

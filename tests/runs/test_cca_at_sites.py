@@ -115,7 +115,7 @@ def test_a_site_that_keeps_its_validation_images_out_of_sums_sends_none(sites):
 
 def test_privacy_and_patience_are_refused_and_a_single_version_is_warned_of():
     with pytest.raises(ConfigError, match="fedavg"):
-        plan(joint(privacy={"epsilon": 3}))
+        plan(joint(privacy={"epsilon": 3, "unit": "client"}))
     with pytest.raises(ConfigError, match="patience"):
         plan(joint(evaluate={"patience": 1, "every": 1}))
     assert any("learns nothing" in warning for warning in plan(joint(rounds={"versions": 1})).warnings)

@@ -181,7 +181,7 @@ def test_the_card_has_the_epsilon_of_a_site_with_four_clients_and_that_of_other_
 
 
 def test_a_run_warns_of_the_epsilon_of_a_late_site_with_two_clients(tmp_path: Path) -> None:
-    report = go(tmp_path, paint(tmp_path / "images"), privacy={"epsilon": 8}).report
+    report = go(tmp_path, paint(tmp_path / "images"), privacy={"epsilon": 8, "unit": "client"}).report
     (warning,) = [w for w in report.warnings if "for each owner" in w]
     assert "site late takes part as 2 owners" in warning and "19.1" in warning
 
@@ -189,7 +189,7 @@ def test_a_run_warns_of_the_epsilon_of_a_late_site_with_two_clients(tmp_path: Pa
 @pytest.mark.parametrize("floor", [4, 100])
 def test_the_noise_of_clients_beyond_the_floor_gets_a_warning(tmp_path: Path, floor: int) -> None:
     rounds = {"in_flight": 100, "quorum": 100, "floor": floor}
-    privacy = {"epsilon": 8, "noise_multiplier": 1.9, "noise_by": "clients"}
+    privacy = {"epsilon": 8, "unit": "client", "noise_multiplier": 1.9}
     asked = experiment(tmp_path, rounds=rounds, privacy=privacy, secure_aggregation=True)
     assert ["5 times the noise" in w for w in privacy_warnings(plan(asked))] == [True] * (floor == 4)
 

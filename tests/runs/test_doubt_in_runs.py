@@ -239,7 +239,7 @@ def test_a_policy_keeps_the_sums_at_the_site(tmp_path, policy):
 
 
 def test_with_privacy_the_sums_stay_at_the_site_and_calibrate_its_copy(tmp_path, monkeypatch):
-    private = {"privacy": {"epsilon": 8, "clip": 1}, "evaluate": {"per_class": True}}
+    private = {"privacy": {"epsilon": 8, "unit": "client", "clip": 1}, "evaluate": {"per_class": True}}
     outcome = Federation(tmp_path).run(**private)
     assert outcome.report.status == "finished" and not sums_of(outcome) and outcome.report.reliability is None
     monkeypatch.chdir(tmp_path / "north")

@@ -20,7 +20,7 @@ from tests.support.toys import paint
 
 ROOT = Path(__file__).parents[2]
 RUNS = {name: MODES[name] for name in ("k of n", "expiring", "refined", "groups")}
-RUNS["private"] = {"rounds": {**SYNC, "versions": 1}, "privacy": {"epsilon": 8}}
+RUNS["private"] = {"rounds": {**SYNC, "versions": 1}, "privacy": {"epsilon": 8, "unit": "client"}}
 
 
 def assert_fits(event: Event) -> None:

@@ -140,4 +140,4 @@ def test_a_client_that_has_lost_its_state_is_not_added_again(images, tmp_path):
 
 def test_differential_privacy_is_refused(images):
     with pytest.raises(ConfigError, match="logistic needs exact statistics"):
-        plan(logistic(images, {}, privacy={"epsilon": 8}))
+        plan(logistic(images, {}, privacy={"epsilon": 8, "unit": "client"}))

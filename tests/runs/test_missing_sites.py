@@ -85,7 +85,7 @@ def test_a_report_of_an_earlier_release_gets_the_missing_site_from_its_journal(s
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "protection",
-    [{}, {"secure_aggregation": True}, {"method": "fedavg", "privacy": {"epsilon": 8}}],
+    [{}, {"secure_aggregation": True}, {"method": "fedavg", "privacy": {"epsilon": 8, "unit": "client"}}],
     ids=["plain", "masks", "privacy"],
 )
 def test_the_printed_command_adds_the_site_and_its_class(

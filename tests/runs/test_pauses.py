@@ -63,7 +63,9 @@ def test_a_site_that_leaves_while_it_encodes_is_waited_for(images, tmp_path, mon
 
 
 def test_a_pause_spends_no_privacy_budget(images, tmp_path):
-    made = federated({"max_staleness": 0}, method="fedavg", privacy={"epsilon": 8, "participations": 3})
+    made = federated(
+        {"max_staleness": 0}, method="fedavg", privacy={"epsilon": 8, "unit": "client", "participations": 3}
+    )
     sites = Federation(tmp_path, images, [Trouble("south", "train", 1)])
     report = sites.run(made).report
     assert (report.version, report.privacy.participations) == (3, 3)

@@ -11,6 +11,7 @@ from scipy import stats
 
 from quorate.compute.tensors import norm, unpack
 from quorate.learning.pipeline import read_label
+from quorate.learning.privacy import noise
 from quorate.orchestrator.audit.event_rules import History
 from quorate.orchestrator.engine.core.facts import UpdateRejected
 from quorate.orchestrator.engine.loop import Loop
@@ -40,7 +41,7 @@ MODES = {
     "k of n": {"rounds": TWO_OF_FOUR, "simulate": FLAKY},
     "buffered": {"rounds": {**TWO_OF_FOUR, "refill": "at_arrival", "max_staleness": 5}, "simulate": FLAKY},
 }
-TWICE = {"epsilon": 4, "participations": 2}
+TWICE = {"epsilon": 4, "unit": "client", "participations": 2}
 
 
 @pytest.fixture(scope="module")
@@ -93,8 +94,9 @@ def test_a_stored_update_is_uniform_noise_without_loss_or_weight(images, tmp_pat
     assert uniformity(unpack(stored("plain")).values()) < 1e-9 < uniformity([unpack(blob)[MASKED]])
 
 
-def test_a_client_clips_before_it_uploads(images, tmp_path):
-    commits, last = stopped(small(images, privacy={"epsilon": 8, "clip": 1e-4}), tmp_path, 1)
+def test_a_client_clips_before_it_uploads(images, tmp_path, monkeypatch):
+    monkeypatch.setattr(noise, "gaussian", lambda length, _: torch.zeros(length))
+    commits, last = stopped(small(images, privacy={"epsilon": 8, "unit": "client", "clip": 1e-4}), tmp_path, 1)
     assert [norm(unpack(commits.blobs.get(a.update))) for a in last.counted] == pytest.approx([1] * 4)
 
 
@@ -136,7 +138,7 @@ def test_a_run_goes_on_with_a_key_holder_that_has_lost_its_key(images, tmp_path)
 @pytest.mark.parametrize("masked", [False, True])
 @pytest.mark.parametrize("mode", MODES)
 def test_a_run_stops_before_it_exceeds_its_budget(images, tmp_path, mode, masked):
-    privacy = {"epsilon": 3.5, "noise_multiplier": 2}  # two updates cost 2.94, three cost 3.71
+    privacy = {"epsilon": 3.5, "unit": "client", "noise_multiplier": 2}  # two updates cost 2.94, three cost 3.71
     outcome = run(small(images, privacy=privacy, secure_aggregation=masked, **MODES[mode]), tmp_path)
     report, taken_part = outcome.report, Counter()
     assert report.status == "finished" and "privacy budget" in report.reason
@@ -160,7 +162,7 @@ def test_the_budget_survives_crashes(images, tmp_path, sweep):
 
 
 def test_a_sum_that_was_unmasked_before_the_stream_was_lost_is_paid_for(images, tmp_path):
-    made = small(images, secure_aggregation=True, privacy=TWICE | {"noise_by": "clients"}, **MODES["k of n"])
+    made = small(images, secure_aggregation=True, privacy=TWICE, **MODES["k of n"])
     first = counted(run(made, tmp_path / "undisturbed"))[0]
     other = next(client for client in ("flat-0", "flat-1", "noisy-0", "noisy-1") if client not in first)
     runtime(tmp_path).blobs.put(sum_members("r", 1), canonical({other: "0" * 64, first[0]: "0" * 64}))
@@ -243,7 +245,10 @@ def test_more_versions_get_no_more_budget(images, tmp_path):
 
 def test_the_adaptive_norm_reaches_the_clients_and_survives_a_crash(images, tmp_path):
     adaptive = {"lr": 1, "budget_share": 0.5}
-    made = small(images, privacy={"epsilon": 10_000, "participations": 3, "clip": 1e-5, "adaptive_clip": adaptive})
+    made = small(
+        images,
+        privacy={"epsilon": 10_000, "unit": "client", "participations": 3, "clip": 1e-5, "adaptive_clip": adaptive},
+    )
     stopped(made, tmp_path, 1)
     stores, told = runtime(tmp_path), set()
     send = stores.bus.send
@@ -280,7 +285,6 @@ def test_what_needs_more_than_the_sum_is_refused(images, protection, keys, named
         ({"secure_aggregation": True, "rounds": {"quorum": 1, "floor": 1}}, "use rounds.floor: 3"),
         ({"secure_aggregation": True, "rounds": {"in_flight": 1001}}, "lower rounds.in_flight"),
         ({"privacy": TWICE, "method": {"name": "pfedmac"}, "rounds": {"clients_per_task": 2}}, "clients_per_task: 1"),
-        ({"privacy": TWICE | {"noise_by": "clients"}}, "use secure_aggregation: true"),
     ],
 )
 def test_settings_that_would_not_protect_are_refused(images, keys, cure):
@@ -300,7 +304,7 @@ def test_settings_that_would_not_protect_are_refused(images, keys, cure):
     ids=str,
 )
 def test_other_methods_and_codecs_run(images, tmp_path, keys):
-    privacy = {"epsilon": 1000, "clip": 0.01, "adaptive_clip": {}}
+    privacy = {"epsilon": 1000, "unit": "client", "clip": 0.01, "adaptive_clip": {}}
     outcome = run(small(images, privacy=privacy, rounds={**SYNC, "versions": 2}, **keys), tmp_path)
     assert [len(clients) for clients in counted(outcome)] == [4, 4]
     assert not events(outcome.events, "warned")

@@ -24,7 +24,7 @@ from tests.support.tracking import images, tracked
 __all__ = ["images"]
 
 HOSTILE = "<b onclick=x>'%"
-PRIVACY = {"epsilon": 8, "noise_multiplier": 2, "participations": 4}
+PRIVACY = {"epsilon": 8, "unit": "client", "noise_multiplier": 2, "participations": 4}
 """Four versions cost 4.3772."""
 
 

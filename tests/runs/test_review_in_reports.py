@@ -166,7 +166,7 @@ def test_a_site_that_joins_late_is_counted(tmp_path):
 
 @pytest.mark.parametrize(
     "keys",
-    [{"policy": {"min_count": 2}}, {"policy": {"per_class": False}}, {"privacy": {"epsilon": 8}}],
+    [{"policy": {"min_count": 2}}, {"policy": {"per_class": False}}, {"privacy": {"epsilon": 8, "unit": "client"}}],
     ids=str,
 )
 def test_a_description_that_withholds_the_counts_does_not_show_whether_there_are_any(tmp_path, keys):

@@ -116,7 +116,7 @@ def test_masks_have_a_running_sum_unless_it_is_turned_off(masks, floor, goes_on)
     assert experiment.has_running_sum == goes_on
 
 
-@pytest.mark.parametrize("changes", [{"method": "logistic"}, {"privacy": {"epsilon": 3}}])
+@pytest.mark.parametrize("changes", [{"method": "logistic"}, {"privacy": {"epsilon": 3, "unit": "client"}}])
 def test_a_running_sum_is_off_or_refused_where_it_cannot_work(changes):
     assert not masked(**changes).has_running_sum
     with pytest.raises(ConfigError, match=r"leave out secure_aggregation\.running_sum"):

@@ -180,7 +180,9 @@ def test_the_site_sends_nothing_to_a_run_that_ignores_its_demand(sites, monkeypa
 def test_a_demand_ends_the_sampling_of_a_private_run_and_keeps_its_budget(sites):
     sites.settings = {"south": DEMANDS}
     rounds = {"versions": 4, "in_flight": 3, "quorum": 3, "floor": 3}
-    report = (outcome := sites.run(averaging(privacy={"epsilon": 3, "participations": 2}, rounds=rounds))).report
+    report = (
+        outcome := sites.run(averaging(privacy={"epsilon": 3, "unit": "client", "participations": 2}, rounds=rounds))
+    ).report
     assert members(outcome) == [ALL] * 2 and report.status == "finished"
     assert report.privacy.participations == 2 and report.privacy.epsilon <= 3
 

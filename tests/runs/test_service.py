@@ -268,7 +268,7 @@ def test_only_submit_and_the_loops_load_torch():
 
 
 def test_a_private_run_keeps_its_unwritten_floor_and_quorum_when_it_gets_more_sites(spool):
-    federation(method="fedclip", privacy={"epsilon": 8})
+    federation(method="fedclip", privacy={"epsilon": 8, "unit": "client"})
     with spool.as_service(Service(bus="redis", max_runs=1)):
         command("submit", "r.yaml")
         assert command("submit", "r.yaml", "--set", "sites=[east, north, south, west, fifth]").stdout == "r\n"

@@ -140,7 +140,7 @@ def test_a_killed_run_gives_the_same_portions(images, tmp_path, sweep):
         {"rounds": {"keep_latest": False}},
         {"rounds": {"max_staleness": 0}},
         {"sites": FOUR[:3], "secure_aggregation": True},
-        {"privacy": {"epsilon": 8, "delta": 1e-5}},
+        {"privacy": {"epsilon": 8, "unit": "client", "delta": 1e-5}},
         {"method": "logistic"},
     ],
     ids=str,

@@ -374,7 +374,8 @@ def test_the_counts_follow_the_sites(rounds, sites, changes, counts):
 
 
 @pytest.mark.parametrize(
-    ("changes", "quorum"), [({}, 2), ({"privacy": {"epsilon": 3}}, 3), ({"secure_aggregation": True}, 3)]
+    ("changes", "quorum"),
+    [({}, 2), ({"privacy": {"epsilon": 3, "unit": "client"}}, 3), ({"secure_aggregation": True}, 3)],
 )
 def test_a_protected_simulation_keeps_the_quorum_of_all_three_owners(changes, quorum):
     data = {"name": "shapes", "partition": {"name": "iid", "params": {"clients": 3}}}

@@ -15,7 +15,7 @@ from tests.support.site_federation import TOY, Federation
 
 PLUGIN = f"{__name__}:Outside"
 LISTED = {"loss", "validation", "private_lost"}
-MASKS, PRIVACY = {"secure_aggregation": {}}, {"privacy": {"epsilon": 5, "clip": 1.0}}
+MASKS, PRIVACY = {"secure_aggregation": {}}, {"privacy": {"epsilon": 5, "unit": "client", "clip": 1.0}}
 
 
 class Outside(FedAvg):

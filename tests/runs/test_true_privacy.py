@@ -192,7 +192,7 @@ def test_submit_answers_for_more_versions_with_the_budget_of_the_sites(tmp_path,
     [
         ({"privacy": None}, ["privacy"]),
         ({"privacy": PRIVACY | {"participations": 2}}, ["privacy.participations"]),
-        ({"privacy": {"epsilon": 3}, "method": "fedavg"}, ["method.name", "privacy.unit"]),
+        ({"privacy": {"epsilon": 3, "unit": "client"}, "method": "fedavg"}, ["method.name", "privacy.unit"]),
         ({"secure_aggregation": True}, ["secure_aggregation"]),
         ({"sites": SITES[:2]}, ["sites"]),
         ({"rounds": {"versions": 9}, "seed": 1}, ["rounds.versions", "seed"]),

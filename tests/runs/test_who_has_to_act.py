@@ -356,7 +356,7 @@ def test_a_refusal_holds_with_all_labels_and_without_until_either_is_approved(tm
         ({"secure_aggregation": True, "privacy": {"epsilon": 3, "unit": "image"}}, {}, "Risk", "not enrolled: "),
         ({"secure_aggregation": True, "privacy": {"epsilon": 3, "unit": "image"}}, ENROLLED, "Risk", "epsilon limits"),
         ({"privacy": {"epsilon": 3, "unit": "image"}}, {}, "Would leave", "updates, class names, counts; no"),
-        ({"privacy": {"epsilon": 3}}, {}, "Protection", "noise added by the coordinator (epsilon 3 per owner)"),
+        ({"privacy": {"epsilon": 3, "unit": "client"}}, {}, "Protection", "noise (epsilon 3 per owner)"),
         ({}, {"policy": {"share_own_model": True}}, "Would leave", "your own model, updates"),
         ({}, {"endpoints": ["http://box/a"]}, "Would leave", "updates"),
         ({"public": {"name": "x", "params": {"url": "http://box/a"}}}, {"endpoints": ["http://box/a"]},

@@ -96,7 +96,7 @@ def workers(stack: Stack) -> dict[str, Child]:
 
 
 def private_plan() -> Plan:
-    protected = {"method": {"name": "fedavg"}, "privacy": {"epsilon": 8}, "secure_aggregation": True}
+    protected = {"method": {"name": "fedavg"}, "privacy": {"epsilon": 8, "unit": "client"}, "secure_aggregation": True}
     return plan(experiment(sites=SITES, rounds=ROUNDS, start_s=60, **protected))
 
 

@@ -22,7 +22,7 @@ from tests.support.layouts import photos, run_init, table
 BACKBONES = {"siglip": f"{SIGLIP}@{REVISION}", "other": "some/clip@main", "tiny": "tiny"}
 NARROW = "{name: fedclip, params: {preset: narrow}}"
 EARLIER = {"head": "logistic", "gate": "fedclip", "narrow": NARROW}
-PRIVACY = ["privacy={epsilon: 3}", "privacy={epsilon: 3, unit: image}"]
+PRIVACY = ["privacy={epsilon: 3, unit: client}", "privacy={epsilon: 3, unit: image}"]
 METHODS = [f"method={method}" for method in ("logistic", "fedavg", "fedclip", NARROW)]
 SWITCHES = [
     "secure_aggregation=true", "rounds.keep_latest=true", "objective=multi_label", "codec=int8", "use_all_labels=true",

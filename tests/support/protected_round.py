@@ -12,7 +12,7 @@ from quorate.workers.privacy.protected_update import Protect
 from tests.support.toys import experiment
 
 BLOB = Ref(blob=BlobRef(key="", sha256="0" * 64, size=0))
-QUIET = {"epsilon": 10_000, "noise_multiplier": 0.01}
+QUIET = {"epsilon": 10_000, "unit": "client", "noise_multiplier": 0.01}
 """So little noise that the updates show."""
 
 

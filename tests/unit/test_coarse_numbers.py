@@ -24,7 +24,7 @@ PATHS = {
     "64 bits, running sum": {"share": Share(0, 1.5, replaces=False)},
     "32 bits": {"name": "x"},
     "32 bits, running sum": {"name": "x", "share": Share(0, 1.5, replaces=False)},
-    "privacy": {"name": "x", "privacy": {"epsilon": 3}, "clip": 128.0},
+    "privacy": {"name": "x", "privacy": {"epsilon": 3, "unit": "client"}, "clip": 128.0},
 }
 
 
@@ -111,7 +111,7 @@ def test_the_bits_repeat_and_depend_on_the_owner_and_its_whole_update():
 
 
 def test_a_private_update_keeps_the_bound_on_its_norm():
-    protect, name = protect_for(name="x", privacy={"epsilon": 3}, clip=1.0)
+    protect, name = protect_for(name="x", privacy={"epsilon": 3, "unit": "client"}, clip=1.0)
     for seed in range(20):
         tensor = torch.nn.functional.normalize(normal(200, seed=seed), dim=0).bfloat16()
         assert 0.99 < np.linalg.norm(integers_of(protect, {name: tensor}, {}) * protect.step(None, name)) <= 1

@@ -24,7 +24,7 @@ def exposed(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
     root = tmp_path_factory.mktemp("run")
     rounds = {**QUORUM, "in_flight": 4, "deadline_s": 3}
     method = {"name": "tests.support.plugins:Poisoned", "params": {"client": "flat-1"}}
-    more = {"simulate": {**SLOW, "dropout": 0.3}, "privacy": {"epsilon": 1000}}
+    more = {"simulate": {**SLOW, "dropout": 0.3}, "privacy": {"epsilon": 1000, "unit": "client"}}
     made = plan(small(paint(root / "images"), rounds=rounds, method=method, **more))
     counts, port = Metrics("r", made.experiment, made.versions), free_port()
     with serve(counts, ("127.0.0.1", port)):

@@ -137,7 +137,7 @@ def test_the_defaults_neither_flip_nor_turn_and_give_way_to_written_keys():
         ({"aggregator": "median"}, "leave out aggregator"),
         ({"codec": "fp16"}, "exact numbers"),
         ({"privacy": {"epsilon": 3, "unit": "image"}}, "use logistic"),
-        ({"privacy": {"epsilon": 3}}, "use another method"),
+        ({"privacy": {"epsilon": 3, "unit": "client"}}, "use another method"),
     ],
 )
 def test_what_would_spoil_the_run_is_refused(changes, said):

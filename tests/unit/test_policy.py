@@ -62,7 +62,11 @@ def task_of(bench: Bench, kind: Any) -> Any:
             "does not allow inner blocks",
         ),
         ({"policy": {"epsilon": 8}}, {}, "requires differential privacy per image"),
-        ({"policy": {"epsilon": 8}}, {"privacy": {"epsilon": 1}}, "requires differential privacy per image"),
+        (
+            {"policy": {"epsilon": 8}},
+            {"privacy": {"epsilon": 1, "unit": "client"}},
+            "requires differential privacy per image",
+        ),
         ({"policy": {"epsilon": 8, "unit": "group"}}, per_image(1), "requires differential privacy per group"),
         ({"policy": {"epsilon": 8}}, per_image(1, delta=0.01), "allows delta 1e-05 at most"),
         ({"policy": {"epsilon": 8}}, per_image(9), "epsilon 8 of 8 left, and the run needs 9"),

@@ -273,7 +273,7 @@ def test_a_paused_run_names_its_limit() -> None:
     ],
 )
 def test_the_second_line_says_how_updates_are_protected(masked: bool, private: bool, said: str) -> None:
-    asked = experiment(secure_aggregation=masked, privacy={"epsilon": 8} if private else None)
+    asked = experiment(secure_aggregation=masked, privacy={"epsilon": 8, "unit": "client"} if private else None)
     assert _short(_event("started", 0.0, 0, experiment=asked.model_dump(mode="json")))[1] == said
 
 

@@ -14,7 +14,7 @@ from quorate.orchestrator.engine.effects.events import described_facts, first_wa
 from quorate.orchestrator.engine.effects.first_estimate import checked_estimate
 from quorate.orchestrator.engine.effects.first_state import read_first_state
 from quorate.orchestrator.engine.effects.increments import with_width
-from quorate.orchestrator.experiment import fold_rules, label_rules, masked_folds, starting_model
+from quorate.orchestrator.experiment import fold_rules, label_rules, starting_model
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.experiment.renamed_classes import Renames
 from quorate.schemas.advice import for_caller
@@ -62,8 +62,6 @@ def drops_folds(context: Context, checked: CheckedDescriptions) -> bool:
     owners = [split for site in checked.fitting for split in (site.clients | site.held_out).values()]
     if reason := fold_rules.against_auto(experiment, owners, classes, earlier_run(context)):
         context.note(f"{fold_rules.PLAIN_SPLIT}: {reason}")
-    elif reason := context.plan.against_folds(checked.fitting, classes):
-        context.warn(f"{fold_rules.PLAIN_SPLIT}: {reason}")
     return bool(reason)
 
 
@@ -117,11 +115,9 @@ def record_described(
         context.warn(reason)
     if text := starting_model.about_new_images(descriptions):
         context.note(text)
-    if text := masked_folds.about_first_sum(plan.experiment, plan.least_for_folds):
-        context.note(text)
     if plan.members:
         demanding = ", ".join(str(site.site) for site in descriptions if site.same_members)
-        context.note(f"every round waits for all sites, because of policy.same_members at {demanding}")
+        context.note(f"every round waits for all sites, because of `protection: masks` at {demanding}")
     return descriptions
 
 

@@ -139,7 +139,7 @@ def _experiment(random, kind, descriptions, scale):
         "secure_aggregation": kind in MASKED,
     }
     if kind == "privacy":
-        values["privacy"] = {"epsilon": 1, "participations": random.randint(1, 3)}
+        values["privacy"] = {"epsilon": 1, "unit": "client", "participations": random.randint(1, 3)}
     return Experiment.model_validate(values)
 
 
