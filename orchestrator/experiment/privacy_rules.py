@@ -66,14 +66,14 @@ def privacy_warnings(plan: Plan) -> Iterator[str]:
     if budget and plan.experiment.start_from:
         uncovered = "epsilon does not cover what the model of start_from has learned, which the new model keeps"
         yield uncovered + _after_private_run(plan.experiment)
-    if budget and len(plan.experiment.sites or ()) > 1 == plan.least:
-        yield "if the others drop out, one site spends its privacy budget alone (to prevent it, set rounds.floor: 2)"
+    if budget and len(plan.experiment.sites or ()) > 1 == plan.experiment.fewest_at_start:
+        yield "if the others stay away, one site spends its privacy budget alone (to prevent it, set rounds.floor: 2)"
     if budget and len(plan.experiment.sites or ()) == 1 and budget.spec.is_per_unit:
         yield "the only site spends its privacy budget on a model of its own images (add a site)"
     if budget and budget.spec.is_per_unit:
         if 0 < plan.versions < FEW_VERSIONS:
             yield "so few versions cost the same epsilon, and can spoil the model (leave out rounds.versions)"
-        if plan.method.traits.clips:  # with noisy steps, each owner adds all the noise in any case
+        if plan.method.traits.clips and plan.experiment.secure_aggregation:
             yield from _needless_noise(plan.experiment)
         return
     if budget:
@@ -99,15 +99,15 @@ def _loud_noise(e: Experiment, multiplier: float) -> Iterator[str]:
 
 
 def _needless_noise(e: Experiment) -> Iterator[str]:
+    """The warning if the shares of the noise are sized for a much smaller sum than the usual one."""
     clients = len(e.sites) if e.sites else e.rounds.in_flight
-    shares = e.rounds.floor if e.secure_aggregation else 1
+    shares = e.rounds.floor
     if clients < MASKS_FROM:
         return
     if shares < clients - clients // 5 and clients < MAX_IN_FLIGHT:
-        cure = "raise rounds.floor" if e.secure_aggregation else "set secure_aggregation: true, and raise rounds.floor"
         yield (
             f"{clients} owners add {sqrt(clients / shares):.2g} times the noise that one sum of all needs, which "
-            f"costs accuracy ({cure} and rounds.quorum to {clients})"
+            f"costs accuracy (raise rounds.floor and rounds.quorum to {clients})"
         )
 
 

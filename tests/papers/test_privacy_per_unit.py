@@ -23,7 +23,7 @@ from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.errors import ConfigError, MaskRefused
 from quorate.schemas.messages import ALL
-from quorate.schemas.privacy import Privacy
+from quorate.schemas.privacy import Privacy, SecureAggregation
 from tests.support.protected_round import Round
 from tests.support.toys import client, examples, experiment, setting
 
@@ -148,7 +148,9 @@ def test_one_line_turns_logistic_into_its_private_form() -> None:
     data = {"name": "shapes", "partition": {"name": "iid", "params": {"clients": 4}}}
     made = read(FILE | {"data": data, "rounds": {"versions": 7, "in_flight": 4, "quorum": 3, "floor": 2}}, None, {})
     assert (made.method.name, made.privacy.participations, made.privacy.noise_by) == ("clipped_logistic", 7, "clients")
-    assert any("4 owners add 2 times the noise" in warning for warning in privacy_warnings(plan(made)))
+    assert not any("times the noise" in warning for warning in privacy_warnings(plan(made)))
+    masked = made.model_copy(update={"secure_aggregation": SecureAggregation()})
+    assert any("4 owners add 1.4 times the noise" in warning for warning in privacy_warnings(plan(masked)))
 
 
 @pytest.mark.parametrize(
