@@ -13,7 +13,7 @@ nav:
   - Train: [data.md, label.md, accuracy.md, methods.md, lora.md, captions.md, add-data.md]
   - Use the model: [reports.md, predict.md, export.md]
   - Operate: [deploy.md, kubernetes.md, sites.md, encode-ahead.md, rounds.md, operations.md, maintenance.md, upgrade.md]
-  - Protect the data: [privacy.md, masked-rounds.md, grow.md, repository/SECURITY.md]
+  - Protect the data: [privacy.md, masked-rounds.md, repository/SECURITY.md]
   - Measurements: [photos.md, benchmarks.md]
   - Reference:
       - reference/commands.md

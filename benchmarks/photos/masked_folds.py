@@ -1,6 +1,6 @@
-"""What a masked run of `logistic` loses if a rare class rules out its folds: see docs/reference/measurements.md.
+"""What a masked run of `logistic` loses because it has no folds: see docs/reference/measurements.md.
 
-The run with folds has no masks, because the rule cannot be turned off. Masks only round the sums.
+The run with folds has no masks, because masks rule them out. Masks only round the sums.
 """
 
 import random

@@ -20,15 +20,11 @@ IDLE_GOAL = 0.1
 
 @dataclass(frozen=True)
 class Case:
-    """is_synchronous: a baseline, whose rounds wait for whole tasks of all live sites.
-
-    has_same_members: one of the healthy sites has `policy.same_members`.
-    """
+    """is_synchronous: a baseline, whose rounds wait for whole tasks of all live sites."""
 
     method: str
     trouble: Trouble
     is_synchronous: bool = False
-    has_same_members: bool = False
 
     @property
     def overrides(self) -> tuple[str, ...]:
@@ -37,25 +33,23 @@ class Case:
 
     @property
     def name(self) -> str:
-        rounds = "-synchronous" * self.is_synchronous + "-same-members" * self.has_same_members
+        rounds = "-synchronous" * self.is_synchronous
         return f"masked{SITES}-{self.method}-{self.trouble}{rounds}"
 
     @property
     def baseline(self) -> "Case":
-        return replace(self, is_synchronous=True, has_same_members=False)
+        return replace(self, is_synchronous=True)
 
 
 def _pair(method: str, trouble: Trouble) -> tuple[Case, Case]:
     return Case(method, trouble), Case(method, trouble).baseline
 
 
-SAME_MEMBERS = Case("fedclip", "slow", has_same_members=True)
 FIRST_RUN = Case("fedclip", "first-run")
 CASES = {
     case.name: case
     for case in (
         *_pair("fedclip", "slow"),
-        SAME_MEMBERS,
         Case("fedclip", "healthy"),
         Case("fedclip", "dies-in-training"),
         *_pair("fedclip", "random"),
@@ -69,7 +63,7 @@ CASES = {
         FIRST_RUN,
     )
 }
-"""In the order of measuring, with the most important first. A warm-up follows each death and each change of policy.
+"""In the order of measuring, with the most important first. A warm-up follows each death.
 
 Masked `logistic` waits for every site, so it needs no baseline, and a death only pauses it.
 """

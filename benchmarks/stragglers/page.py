@@ -7,7 +7,7 @@ from textwrap import fill
 
 from benchmarks.markdown import stamp, table, verdict
 from benchmarks.stragglers import cases
-from benchmarks.stragglers.cases import CASES, FIRST_RUN, SAME_MEMBERS, SLOWER_BY, Case
+from benchmarks.stragglers.cases import CASES, FIRST_RUN, SLOWER_BY, Case
 from benchmarks.stragglers.results import Measured, Release, Trial
 from quorate.infra.terminal.formatting import counted
 
@@ -27,7 +27,6 @@ MEANINGS = {
     "slow-line": f"The slow line carries {cases.LINE_BITS_PER_S / 1e6:g} Mbit/s.",
     "dies-in-training": f"The dead site is killed at version {cases.DIES_AFTER_VERSION}, and has no accuracy.",
 }
-SAME_MEMBERS_MEANING = "With [`same_members`](masked-rounds.md#demand-the-same-members), every sum has all sites."
 COLUMNS = (
     "case", "method", "default", "synchronous", "ratio", "first model", "report", "MB", "mean accuracy, %",
     "at that site, %",
@@ -52,7 +51,7 @@ class Row:
 
     @property
     def method(self) -> str:
-        return f"`{self.case.method}`" + ", `same_members`" * self.case.has_same_members
+        return f"`{self.case.method}`"
 
     @property
     def arms(self) -> list[Trial]:
@@ -90,9 +89,7 @@ def section(results: Mapping[str, Measured]) -> str:
     meanings = [text for trouble, text in MEANINGS.items() if any(row.case.trouble == trouble for row in shown)]
     used = {row.case.method for row in shown}
     backbones = [f"`{method}` has the backbone `{name}`." for method, name in cases.BACKBONES.items() if method in used]
-    usual = [row for row in shown if not row.case.has_same_members]
-    meanings += [SAME_MEMBERS_MEANING] if usual != shown else []
-    findings = (*_comparison(usual), *_same_draws(results), *_slowness(usual), *_deaths(shown))
+    findings = (*_comparison(shown), *_same_draws(results), *_slowness(shown), *_deaths(shown))
     columns = ["case", "method", "runs", "default", "synchronous", "mean accuracy, %", "at that site, %"]
     legend = (
         "Times run from `quorate submit` to the final model, in the median run. The synchronous accuracy is "
@@ -130,7 +127,7 @@ trained version. MB include the key holder's, unless they have a +.
 {summary(results)}
 {_wrapped(f"{_origins(shown)} {_busy(shown)}")}
 
-{_bullets([*_same_members(results), *_first_run(results)])}"""
+{_bullets([*_first_run(results)])}"""
 
 
 def summary(results: Mapping[str, Measured]) -> str:
@@ -142,7 +139,7 @@ def goals(results: Mapping[str, Measured]) -> Iterator[str]:
     """A line for each goal that the results can judge."""
     for row in rows(results):
         most = cases.SYNCHRONOUS_GOALS.get((row.case.method, row.case.trouble))
-        if most and row.ratio and not row.case.has_same_members:
+        if most and row.ratio:
             yield _goal(row.case, row.ratio, "the synchronous time", most)
     for case in (case for name, case in CASES.items() if name in results):
         ours, other = results[case.name].typical, _other_release(results[case.name])
@@ -266,24 +263,6 @@ def _same_draws(results: Mapping[str, Measured]) -> Iterator[str]:
             f"With the same random delays in both, the default runs took {ratios} of the synchronous time. A masked "
             "round needs three of the four sites, so two slow tasks at once hold it up."
         )
-
-
-def _same_members(results: Mapping[str, Measured]) -> Iterator[str]:
-    """What the policy costs, with the times of all runs, because the differences are small."""
-    names = (case.name for case in (SAME_MEMBERS, Case("fedclip", "slow"), SAME_MEMBERS.baseline))
-    found = [results[name] for name in names if name in results]
-    if len(found) < 3 or not all(one.is_like(found[0]) and one.typical.is_valid for one in found):
-        return
-    demanded, default, synchronous = map(_range_of_times, found)
-    yield (
-        f"If a site demands `same_members`, every round waits for the slow site. Those runs took {demanded}, against "
-        f"{default} by default and {synchronous} with synchronous rounds."
-    )
-
-
-def _range_of_times(measured: Measured) -> str:
-    seconds = [trial.final_seconds for trial in measured.releases[0].trials if trial.is_valid]
-    return " to ".join(dict.fromkeys(f"{end:.0f}" for end in (min(seconds), max(seconds)))) + " s"
 
 
 def _deaths(shown: list[Row]) -> Iterator[str]:

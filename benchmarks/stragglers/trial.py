@@ -177,10 +177,8 @@ def _flaws(federation: Federation, case: Case, run: str, events: Sequence[Event]
     answers = (e["facts"] for e in events if e["event"] == "answered")
     has_encoded = any(answer.get("encodes") for answer in answers)
     must_encode = case.trouble in ("encodes", "first-run")
-    members = {len(e["facts"]["updates"]) for e in events if e["event"] == "closed"}
     found = {
         "updates were not masked": not experiment.get("secure_aggregation"),
-        "a sum lacked a site": case.has_same_members and members != {len(federation.sites)},
         "the site was never killed": case.trouble == "dies-in-training" and federation.troubled in federation.members,
         "images were encoded": has_encoded and not must_encode and case.method != "lora",
         "no image was encoded": must_encode and not has_encoded,

@@ -40,14 +40,6 @@ def test_the_others_go_on_at_once(images, tmp_path, kind, masked):
     assert not [task for task in sites.sent if task.base and "east" in task.task_id]
 
 
-@pytest.mark.slow
-def test_masked_folds_make_no_sum_of_the_two_sites_that_are_left(images, tmp_path):
-    sites = Federation(tmp_path, images, [Trouble("east", "train", 0, inf, REFUSES)])
-    report = sites.run(federated({"floor": 2, "versions": 2}, secure_aggregation=True)).report
-    assert (report.status, report.version, report.virtual_seconds) == ("failed", 0, 0)
-    assert "at least 3" in report.reason and REFUSES["message"] in report.reason
-
-
 @pytest.mark.parametrize("base", [0, 1], ids=["at the start", "in a round"])
 def test_too_few_stop_at_once_and_go_on_when_the_site_agrees(images, tmp_path, monkeypatch, undisturbed, base):
     sites = Federation(tmp_path, images, [Trouble("south", "train" if base else "describe", base, inf, REFUSES)])

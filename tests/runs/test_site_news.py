@@ -8,10 +8,9 @@ from http import HTTPStatus
 from types import SimpleNamespace
 
 import pytest
-import structlog
 
 from quorate.cli import owner_terminal
-from quorate.infra import logs, settings
+from quorate.infra import settings
 from quorate.infra.terminal.formatting import percent
 from quorate.orchestrator.engine.effects.awaited_clients import for_key_holder, for_nobody
 from quorate.orchestrator.monitoring.site_notices import SiteNotices
@@ -22,9 +21,7 @@ from quorate.schemas.privacy import MaskRequest, Terms
 from quorate.schemas.withdrawals import final_line, pause_line, state_line
 from quorate.workers.governance import run_states
 from quorate.workers.governance.approvals import Approvals
-from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.kept_results import KeptResults
-from tests.support.policies import site_data
 from tests.support.site_federation import Federation, command
 from tests.support.toys import experiment
 
@@ -220,23 +217,6 @@ def test_only_a_terminal_hides_the_log_and_never_its_warnings(is_terminal, verbo
     monkeypatch.setattr(sys, "stderr", SimpleNamespace(isatty=lambda: is_terminal))
     owner_terminal.choose_log_level(verbose=verbose)
     assert settings.read().log == level
-
-
-def test_an_exposure_is_one_plain_line_and_no_line_of_the_log(owner):
-    logs.setup("warning", stream=(terminal := Terminal()))
-    site = site_data(data={"params": {"root": "images"}}, private=owner.private)
-    for _ in range(2):
-        gate = Gate(site, None)
-        gate.begin(SimpleNamespace(run="jan", task_id="v1-north", kind="train", base=1))
-        gate.hear(SimpleNamespace(run="jan", notice=SimpleNamespace(exposures=["north missed some masked sums"])))
-        owner.look()
-    (news,) = owner.heard
-    assert (news.run, news.state) == ("jan", "exposed") and "north missed" in news.text
-    assert not terminal.getvalue()
-    structlog.get_logger().warning("any other warning")
-    assert "any other warning" in terminal.getvalue()
-    owner.restart()
-    assert not owner.heard
 
 
 class Terminal(io.StringIO):

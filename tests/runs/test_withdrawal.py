@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 
 from quorate.api.functions import read
 from quorate.infra import activity
-from quorate.infra.queues.bus import SentTasks, is_notice
+from quorate.infra.queues.bus import SentTasks
 from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.engine.core.facts import Heartbeats
 from quorate.orchestrator.engine.core.site_status import BUSY_S, OFFLINE_S, busy_sites
@@ -49,7 +49,7 @@ class Withdrawing(Federation, SentTasks):
         for site, queue in self.queues.items():
             for task, _ in queue:
                 sent = SentTask(site=site, **task.model_dump(include={"task_id", "attempt", "kind", "base"}))
-                if not is_notice(task, site) and is_unwanted(sent):
+                if is_unwanted(sent):
                     self.withdrawn.setdefault(sent, reason)
 
 

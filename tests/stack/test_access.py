@@ -21,7 +21,7 @@ from quorate.infra.access.worker_stores import Inbox, SiteState
 from quorate.infra.clock import WallClock
 from quorate.infra.local.free_ports import free_port
 from quorate.infra.local.local_servers import start_redis, valkey
-from quorate.infra.queues.bus import KEYS, notice_id, queue
+from quorate.infra.queues.bus import KEYS, queue
 from quorate.infra.queues.celery_bus import CeleryBus
 from quorate.infra.state_store.redis_state import RedisState, client
 from quorate.infra.state_store.redis_stream import RedisStream
@@ -31,12 +31,10 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.schemas.errors import BusError, ConfigError, StoreError
-from quorate.schemas.exposure import Notice
-from quorate.schemas.messages import Task
 from quorate.schemas.run_records import OpenTask
 from tests.stack.servers import needed
 from tests.stack.sites import exported
-from tests.support.messages import DESCRIBE_TASK, TASK
+from tests.support.messages import DESCRIBE_TASK
 from tests.support.toys import experiment
 
 pytestmark = pytest.mark.stack
@@ -284,24 +282,3 @@ def test_after_a_theft_the_owner_can_answer_again(operator: Operator) -> None:
     url, key = operator.site()
     Inbox(url, lambda: key).append("r", "manifest", "mine")
     assert [entry.body for entry in entries(operator.loop)] == ["mine"] and not operator.redis.exists(claim)
-
-
-def test_only_a_signed_notice_is_signed_again_for_new_keys_and_outlasts_the_old_ones(operator: Operator) -> None:
-    notice = TASK.model_copy(update={"task_id": notice_id(TASK.base, "clinic"), "notice": Notice(exposures=("out",))})
-    bus = CeleryBus(operator.url, WallClock(), LiveKeyring(operator.folder))
-    for task in (TASK, notice):
-        bus.send(task, "clinic")
-    CeleryBus(operator.url, WallClock()).send(notice.model_copy(update={"run": "unsigned"}), "clinic")
-    operator.redis.lpush(QUEUE, "no message")
-
-    def accepted_by_newest_key() -> list[Task]:
-        envelopes = (json.loads(message) for message in operator.redis.lrange(QUEUE, 0, -1) if message != "no message")
-        signed = (
-            (json.loads(base64.b64decode(e["body"]))[0][0], e["headers"].get("signatures", "")) for e in envelopes
-        )
-        return [Task.model_validate_json(text) for text, marks in signed if operator.site()[1].accepts(text, marks)]
-
-    operator.type("keys rotate")
-    assert accepted_by_newest_key() == [notice] and operator.redis.llen(QUEUE) == 4
-    operator.type("keys retire clinic")
-    assert accepted_by_newest_key() == [notice] and operator.redis.llen(QUEUE) == 1

@@ -330,15 +330,6 @@ def test_the_second_run_has_the_new_images_and_is_compared_with_the_first(later:
     assert "the test images differ" in said["quorate compare joint february"]
 
 
-def test_new_images_and_a_site_that_has_left_are_said_to_be_exposed(later: dict[str, Machine]) -> None:
-    said = {command: " ".join(text.split()) for command, text in later["coordinator"].said.items()}
-    assert "the images of north have changed" in said["quorate watch february"]
-    assert "february: the images of north" in later["north"].type("quorate ledger")
-    assert "exposes east" in said["quorate site remove east"]
-    (submitted,) = (text for command, text in said.items() if command.startswith("quorate submit march.yaml"))
-    assert "singles out east" in submitted and "singles out east" in said["quorate watch march"]
-
-
 def test_a_removed_site_says_so_and_stops(later: dict[str, Machine]) -> None:
     (worker,) = later["east"].running.values()
     assert worker.process.wait(WITHIN_S) == 2

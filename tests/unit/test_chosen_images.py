@@ -14,7 +14,7 @@ from quorate.data.splitting._scoring_split import ScoringSplitter
 from quorate.data.splitting.group_split import units_of
 from quorate.data.splitting.owners import read_images
 from quorate.data.splitting.run_split import Splitter
-from quorate.data.splitting.split_gaps import filled_folds, find_gaps
+from quorate.data.splitting.split_gaps import find_gaps
 from quorate.discovery.check.all_findings import all_findings
 from quorate.discovery.decision import decide
 from quorate.discovery.reading import Choices
@@ -227,7 +227,6 @@ def test_the_sums_of_a_fold_cover_a_fifth_of_all_images_but_only_random_ones_vot
     numbers = fold_numbers(owner.parts)
     assert learns(numbers).sum(dim=0).tolist() == [50, *[30] * FOLDS] and list(map(len, owner.parts.folds)) == [2] * 5
     assert torch.equal(votes(numbers).any(dim=2).any(dim=1), torch.from_numpy(owner.images.may_test))
-    assert filled_folds(owners) == {"client-0": NAMES}
     assert (split_of(owner).cross_validated, split_of(owner).tested) == (50, 10)
     assert len(owner.without([0, 1, 2]).parts.whole_folds[0]) >= 7 and len(owner.without([]).parts.tested) == 10
 

@@ -38,7 +38,7 @@ def test_the_accuracies_are_those_of_the_default():
 
 
 def test_the_times_of_whole_runs_are_the_stored_ones():
-    found = {(row.case.method, row.case.trouble): row for row in compared(WHOLE_RUNS) if not row.case.has_same_members}
+    found = {(row.case.method, row.case.trouble): row for row in compared(WHOLE_RUNS)}
     death = [found["fedclip", trouble].trial for trouble in ("dies-in-training", "healthy")]
     slow = found["fedclip", "slow"].arms
     seconds = [[f"{trial.final_seconds:.0f}" for trial in trials] for trials in (slow, death)]

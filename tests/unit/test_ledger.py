@@ -39,9 +39,7 @@ def federation(tmp_path_factory):
 
 @pytest.mark.parametrize("site", ["north", "south"])
 def test_the_ledger_has_exactly_what_the_stores_received(federation, site):
-    recorded = sorted(
-        (record.sha256, record.bytes) for record in ledger_of(federation.root / site) if not record.exposure
-    )
+    recorded = sorted((record.sha256, record.bytes) for record in ledger_of(federation.root / site))
     assert recorded == sorted((digest(data), len(data)) for data in federation.received[site])
 
 
@@ -50,9 +48,7 @@ def test_a_line_says_what_it_was_and_has_the_figures_of_an_answer(federation):
     updates = [(r.run, r.version, r.method, r.masked) for r in records if r.what == "update"]
     assert updates == [(run, v, "fedclip", run == "masked") for run in ("plain", "masked") for v in (0, 1)]
     assert {r.what for r in records} == {"description", "model", "update", "answer", "refusal"}
-    assert all(
-        r.content == json.loads(sent[r.sha256]) for r in records if r.what not in ("model", "update") and not r.exposure
-    )
+    assert all(r.content == json.loads(sent[r.sha256]) for r in records if r.what not in ("model", "update"))
     assert (federation.root / "north" / "private" / FILE).stat().st_mode & 0o777 == 0o600
 
 

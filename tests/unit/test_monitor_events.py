@@ -7,9 +7,8 @@ from typing import Any
 from unittest.mock import MagicMock
 
 import pytest
-from structlog.testing import capture_logs
 
-from quorate.infra.queues.bus import LONGEST_CAUSE, TaskFailed, notice_id
+from quorate.infra.queues.bus import LONGEST_CAUSE, TaskFailed
 from quorate.infra.queues.celery_request import Request
 from quorate.infra.sites.events import SiteEvent, read_event
 from quorate.infra.sites.monitor import Monitor
@@ -22,22 +21,14 @@ from quorate.schemas.errors import (
     BlobUnavailable,
     ConfigError,
     GrantRefused,
-    LedgerError,
     Refused,
     StillEncoding,
     StoreError,
 )
-from quorate.schemas.experiment import Data
-from quorate.schemas.exposure import Notice
 from quorate.schemas.messages import ClientResult, to_loop
 from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
-from quorate.workers.celery_worker import Process
 from quorate.workers.execution.outcomes import LastAnswer
-from quorate.workers.execution.site import Site
-from quorate.workers.execution.worker import Worker
-from quorate.workers.governance.ledger import Ledger
-from tests.support.messages import FAILURE, MANIFEST, TASK
-from tests.support.policies import site_data
+from tests.support.messages import FAILURE, MANIFEST
 from tests.support.site_federation import command
 
 
@@ -80,35 +71,6 @@ def test_an_answer_that_has_not_reached_the_run_is_not_shown_and_neither_is_the_
     with pytest.raises(StoreError):
         answers.append("toy", "failure", to_loop(FAILURE))
     assert answers.take_failure(None).cause == "no answer reached the run: see the worker's log"
-
-
-NOTICE = TASK.model_copy(
-    update={"task_id": notice_id(TASK.base, "north"), "kind": "evaluate", "notice": Notice(exposures=("singled out",))}
-)
-
-
-def site_process(folder: Path) -> Process:
-    answers = LastAnswer(MagicMock())
-    site = Site("north", site_data(data=Data(params={"root": str(folder)}), private=folder / "private"))
-    worker = Worker(name="north", stream=answers, state=MagicMock(), cache=folder / "cache", site=site)
-    return Process("north", site="north", _worker=worker, _answers=answers)
-
-
-def test_a_recorded_notice_has_succeeded_and_covers_no_later_failure(tmp_path: Path) -> None:
-    process = site_process(tmp_path)
-    for _ in range(2):
-        assert process.handle(NOTICE.model_dump_json()) and process.failure() is None
-    assert [line.exposure for line in Ledger(tmp_path / "private").records(print)] == ["singled out"]
-    process.handle("not a task")
-    assert process.failure()
-
-
-def test_a_notice_that_cannot_be_recorded_fails_and_is_logged(tmp_path: Path) -> None:
-    process = site_process(tmp_path)
-    Ledger(tmp_path / "private").path.mkdir(parents=True)
-    with capture_logs() as logged, pytest.raises(LedgerError):
-        process.handle(NOTICE.model_dump_json())
-    assert process.failure() and [line["reason"] for line in logged] == ["singled out"]
 
 
 @pytest.mark.parametrize(("is_confined", "field"), [(True, "cause"), (False, "exception")])

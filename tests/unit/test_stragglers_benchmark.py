@@ -13,7 +13,7 @@ import pytest
 from benchmarks.machine import Where
 from benchmarks.stragglers import picture, results
 from benchmarks.stragglers.__main__ import failures
-from benchmarks.stragglers.cases import CASES, FIRST_RUN, SAME_MEMBERS, SLOW_CHANCE, Case
+from benchmarks.stragglers.cases import CASES, FIRST_RUN, SLOW_CHANCE, Case
 from benchmarks.stragglers.federation import with_largest_split
 from benchmarks.stragglers.idleness import Sample, idle_share
 from benchmarks.stragglers.line import BURST_S, Direction
@@ -155,14 +155,6 @@ def test_a_row_compares_the_final_models_and_counts_the_key_holder() -> None:
 @pytest.mark.parametrize(("seconds", "counts"), [(50, ("1", "none")), (95, ("none", "none")), (120, ("none", "1"))])
 def test_the_verdict_follows_from_the_times(seconds: float, counts: tuple[str, str]) -> None:
     assert tuple(re.findall(r"(?:faster|slower) in (\w+)", section(pair(trial(seconds), trial(100))))) == counts
-
-
-def test_the_same_members_share_the_baseline_and_do_not_count_as_asynchronous() -> None:
-    found = pair(trial(50), trial(100)) | {SAME_MEMBERS.name: measured(trial(70))}
-    (comparison,), (cost,) = (write(found).split("\n- ")[1:] for write in (section, details))
-    assert cells(found)[:3] == ["70 s", "100 s", "**0.70**"]
-    assert "1 of 1" in comparison and len(list(goals(found))) == 1
-    assert re.findall(r"\d+", cost) == ["70", "50", "100"]
 
 
 def test_random_delays_are_also_compared_draw_by_draw() -> None:
