@@ -62,7 +62,7 @@ def fit_narrow_gate(draft: Draft) -> Iterator[Change]:
     e = draft.experiment
     if not (e.method_profile.has_narrow_gate and is_narrow(e.method) and e.rounds.versions):
         return
-    e = with_unset(e, NARROW_GATE)
+    e = with_unset(e, NARROW_GATE | ({"method.params.track_error": False} if e.privacy else {}))
     if e.method.params["track_error"]:
         e = with_unset(e, NARROW_ENDING)
     yield Change(e, "these are the best settings for preset narrow")
@@ -74,6 +74,8 @@ def fit_to_standardised(draft: Draft) -> Iterator[Change]:
     if not e.model.standardise:
         return
     best = e.method_profile.standardised_params
+    if e.unit_privacy:  # noisy steps follow from the noise
+        best = {name: value for name, value in best.items() if name not in ("lr", "optimiser", "epochs")}
     if e.start_from:  # the form of the model follows the earlier run
         form = ("adapter", *(e.method_profile.model_params or ()))
         best = {name: value for name, value in best.items() if name not in form}
@@ -143,7 +145,10 @@ def _of_run(draft: Draft, setup: Setup) -> dict[str, Any]:
     if e.sites:
         best["rounds.short_tasks"] = True
     suits_opening = setup.is_published and e.objective == "single_label"
-    if suits_opening and _asks_for_opening(draft.method.unwrapped):
+    has_opening = _asks_for_opening(draft.method.unwrapped)
+    if has_opening and draft.method.unwrapped.adds_own_noise(e):
+        best["model.standardise"] = e.rounds.versions > 1 or not draft.is_written("rounds.versions")
+    elif has_opening and suits_opening and not e.method_profile.has_narrow_gate:  # that gate standardises itself
         best |= STANDARDISED | ({} if e.privacy else TEST_SHARE)
     if e.method_profile.is_solver and not e.privacy:
         best |= FEWER_UPDATES | (PROPORTIONAL_GRACE if e.sites else {})

@@ -33,12 +33,14 @@ def drop_opening(draft: Draft) -> Iterator[Change | Conflict | Note]:
 def against_opening(e: Experiment, method: Method) -> str:
     """Return why the run cannot have an opening round; empty if it can. Raises PluginError."""
     exact = "{} would change the moments of the features, which must be exact".format
+    must_be_exact = not method.unwrapped.adds_own_noise(e)
+    is_lossy = not plugins.load(FAMILIES["codec"], e.codec).lossless
     reasons = {
         f"method {e.method.name} cannot take standardised features here": not can_open(method.unwrapped),
         "a run on captions keeps the backbone's embedding": e.objective == "captions",
-        "the privacy budget does not cover the exact moments of the features": e.privacy,
+        "the privacy budget does not cover the exact moments of the features": e.privacy and must_be_exact,
         exact("transforms"): e.transforms,
-        exact(f"codec {e.codec.name}"): not plugins.load(FAMILIES["codec"], e.codec).lossless,
-        exact(f"aggregator {e.aggregator.name}"): e.aggregator.name != "mean",
+        exact(f"codec {e.codec.name}"): is_lossy and must_be_exact,
+        exact(f"aggregator {e.aggregator.name}"): e.aggregator.name != "mean" and must_be_exact,
     }
     return first_reason(reasons)

@@ -59,7 +59,7 @@ def _against_narrow(experiment: Experiment) -> str:
     exact = "needs exact means and deviations, and {} would change them".format
     earlier = starting_model.read(experiment.start_from).facts if experiment.start_from else None
     reasons = {
-        exact("privacy"): experiment.privacy,
+        exact("privacy"): experiment.privacy and not (experiment.unit_privacy and earlier),  # it keeps those of earlier
         exact("transforms"): experiment.transforms,
         exact(f"codec {experiment.codec.name}"): not plugins.load(FAMILIES["codec"], experiment.codec).lossless,
         exact("rounds.server_lr"): experiment.rounds.server_lr != 1,

@@ -125,6 +125,8 @@ class StragglerPolicy:
 
 def _opening(experiment: Experiment, method: Method) -> Reason | None:
     """Some later sums span their members' features, so one without an owner would isolate that owner's constants."""
+    if method.adds_own_noise(experiment):
+        return None
     if experiment.is_protected and (method.traits.once or experiment.model.standardise):
         return Reason.JOINT_START
     return Reason.MOMENTS if method.traits.probes else None

@@ -3,6 +3,7 @@
 In round 1, the owners only average the moments of their features. Every model of the run then stores these, and the
 method gets standardised features (see `standardised`). It sees neither that round nor the moments: its version 0 is the
 run's version 1. A model of `start_from` brings its own moments, and the owners then send zeros.
+A run with noisy steps has another opening (see `noisy_opening`).
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -14,13 +15,14 @@ from torch import nn
 
 from quorate.compute.tensors import Tensors, below, cloned, omit, prefixed
 from quorate.infra.plugins import load
-from quorate.learning.method import ONCE, Client, Examples, Merged, Method, State, Update
+from quorate.learning.method import ONCE, SOLVER, Client, Examples, Merged, Method, State, Update
 from quorate.learning.orchestrator_plugins import Aggregator, Fold
 from quorate.learning.setting import Setting
 from quorate.learning.standardised import (
     MOMENTS,
     OF_EMBEDDING,
     Standardiser,
+    are_even,
     empty_moments,
     moments_to_send,
     standardised_setting,
@@ -32,12 +34,18 @@ from quorate.schemas.method_profile import MethodProfile, profile_of
 
 SUMMED = ONCE + MOMENTS
 """The prefix of the moments in the updates of round 1. Only version 0 has such tensors."""
+CENTRING = SOLVER + "centring."
+"""The prefix of what a model has during the opening of a run with noisy steps."""
 
 
 def load_method(experiment: Experiment, allowed: Collection[str] | None = None) -> Method:
     """Return the method of an experiment, with its opening round if it has one. Raises PluginError."""
     method: Method = load("quorate.learning.methods", experiment.method, allowed=allowed)
     _check_profile(method, experiment.method.name)
+    if experiment.model.standardise and can_open(method) and method.adds_own_noise(experiment):
+        from quorate.learning.noisy_opening import NoisyOpening  # noqa: PLC0415 - it builds on this module
+
+        return NoisyOpening(method, experiment)
     return with_opening(method) if experiment.model.standardise else method
 
 
@@ -72,8 +80,11 @@ def _forwarding(wrapper: type["Opening"]) -> type["Opening"]:
 class Opening(Method):
     """Runs the opening round. It defines the hooks that see features, tensors or versions, and forwards the rest."""
 
+    rounds = 1
+    """How many versions the opening takes."""
     traits = Method.traits
     variant = Method.variant  # the method's own would lack the standardiser
+    adds_own_noise = Method.adds_own_noise  # by its own traits
     _has_outline = _gets_chunks = False  # both need the backbone's own features
 
     def __init__(self, method: Method) -> None:
@@ -85,12 +96,12 @@ class Opening(Method):
 
     @property
     def begins_with_moments(self) -> bool:
-        """Yes."""
-        return True
+        """Yes, if the opening has a round."""
+        return self.rounds > 0
 
     def param_warnings(self, experiment: Experiment) -> Iterator[str]:
-        """Those of the method, which has one version fewer."""
-        rounds = experiment.rounds.model_copy(update={"versions": max(0, experiment.rounds.versions - 1)})
+        """Those of the method, which lacks the versions of the opening."""
+        rounds = experiment.rounds.model_copy(update={"versions": max(0, experiment.rounds.versions - self.rounds)})
         yield from own_warnings(self.method, "param_warnings", experiment.model_copy(update={"rounds": rounds}))
 
     def model_warnings(self, setting: Setting) -> Iterator[str]:
@@ -101,8 +112,10 @@ class Opening(Method):
 
     def init(self, setting: Setting) -> State:
         """The method's version 0, with room for the moments."""
-        state, empty = self.method.init(standardised_setting(setting)), empty_moments(setting)
-        room = empty | prefixed(ONCE, cloned(empty))
+        return self._first_state(setting, prefixed(ONCE, cloned(empty_moments(setting))))
+
+    def _first_state(self, setting: Setting, room: Tensors) -> State:
+        state, room = self.method.init(standardised_setting(setting)), empty_moments(setting) | room
         return replace(state, tensors={group: model | room for group, model in state.tensors.items()})
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
@@ -128,8 +141,8 @@ class Opening(Method):
 
     def train(self, client: Client) -> Update:
         """Send the moments in round 1, and later the method's update."""
-        if not _is_opening(client.incoming):
-            return self.method.train(_standardised_clients([client])[0])
+        if not self.is_opening(client.incoming):
+            return self.method.train(standardised_clients([client], self.rounds)[0])
         device = client.train.x.device
         sent = {name: torch.zeros_like(t, device=device) for name, t in self.form(client.incoming).items()}
         if not _has_moments(client.incoming):
@@ -139,9 +152,9 @@ class Opening(Method):
 
     def train_many(self, clients: Sequence[Client]) -> Iterator[Update | Exception]:
         """After round 1, the method trains the owners of a task in its own way."""
-        if not clients or _is_opening(clients[0].incoming):
+        if not clients or self.is_opening(clients[0].incoming):
             return super().train_many(clients)
-        return self.method.train_many(_standardised_clients(clients))
+        return self.method.train_many(standardised_clients(clients, self.rounds))
 
     # --- the server
 
@@ -151,13 +164,13 @@ class Opening(Method):
 
     def implausible(self, update: Tensors, model: Tensors) -> str:
         """Features have length 1, so no moment is larger."""
-        if not _is_opening(model):
+        if not self.is_opening(model):
             return self.method.implausible(update, _of_method(model))
         return "a moment is above 1" if any(t.abs().max() > 1.001 for t in below(SUMMED, update).values()) else ""
 
     def fold(self, aggregator: Aggregator, state: State, group: str) -> Fold:
         """The weighted mean in round 1, and later the method's fold."""
-        if _is_opening(state.tensors[group]):
+        if self.is_opening(state.tensors[group]):
             return aggregator.fold()
         return self.method.fold(aggregator, _state_of_method(state), group)
 
@@ -165,7 +178,7 @@ class Opening(Method):
         """Store the moments in round 1. Later, give them to each model that the method's merge has changed."""
         group = next(iter(folded))
         model, before = state.tensors[group], _state_of_method(state)
-        if _is_opening(model):
+        if self.is_opening(model):
             moments = _moments(model if _has_moments(model) else below(ONCE, folded[group]))
             return replace(state, tensors={group: before.tensors[group] | {k: t.float() for k, t in moments.items()}})
         merged = self.method.merge(before, {name: _of_method(step) for name, step in folded.items()}, server_lr)
@@ -177,19 +190,24 @@ class Opening(Method):
 
     def model_change(self, before: State, after: State) -> float | None:
         """That of the method, which has not begun in round 1."""
-        if any(map(_is_opening, before.tensors.values())):
+        if any(map(self.is_opening, before.tensors.values())):
             return None
         return self.method.model_change(_state_of_method(before), _state_of_method(after))
 
+    def is_opening(self, model: Tensors) -> bool:
+        """Whether the model still waits for its moments."""
+        return ONCE + OF_EMBEDDING in model
+
     def refines(self, version: int) -> bool:
         """As the method, by its own count of the versions."""
-        return version > 1 and self.method.refines(version - 1)
+        return version > self.rounds and self.method.refines(version - self.rounds)
 
     def refine(self, merged: Merged) -> Tensors:
         """Let the method refine its model on standardised public images."""
         standardiser = Standardiser(merged.setting, merged.model).to(merged.public.device)
         own = replace(
-            merged, base=merged.base - 1, setting=standardised_setting(merged.setting), model=_of_method(merged.model),
+            merged, base=merged.base - self.rounds, setting=_setting_of(merged.setting, merged.model),
+            model=_of_method(merged.model),
             members=tuple(map(_of_method, merged.members)), public=standardiser(merged.public),
             others={group: tuple(map(_of_method, models)) for group, models in merged.others.items()},
         )  # fmt: skip
@@ -218,21 +236,21 @@ class OnStandardised(nn.Module):
         return OnStandardised(self.standardiser, getattr(self.model, "settled", lambda: self.model)())
 
 
-def _standardised_clients(clients: Sequence[Client]) -> list[Client]:
-    """The owners of one task, who share their model, as the method sees them."""
+def standardised_clients(clients: Sequence[Client], rounds: int) -> list[Client]:
+    """The owners of one task, who share their model, as the method sees them after so many rounds."""
     first = clients[0]
-    setting, incoming = standardised_setting(first.setting), _of_method(first.incoming)
+    setting, incoming = _setting_of(first.setting, first.incoming), _of_method(first.incoming)
     standardiser = Standardiser(first.setting, first.incoming)
 
     def standardised(client: Client) -> Client:
         train, val = (Examples(standardiser(part.x), part.y) for part in (client.train, client.val))
-        return replace(client, base=client.base - 1, setting=setting, incoming=incoming, train=train, val=val)
+        return replace(client, base=client.base - rounds, setting=setting, incoming=incoming, train=train, val=val)
 
     return list(map(standardised, clients))
 
 
-def _is_opening(model: Tensors) -> bool:
-    return ONCE + OF_EMBEDDING in model
+def _setting_of(setting: Setting, model: Tensors) -> Setting:
+    return replace(standardised_setting(setting), has_aimed_gates=are_even(model[OF_EMBEDDING]))
 
 
 def _has_moments(model: Tensors) -> bool:
@@ -244,7 +262,7 @@ def _moments(tensors: Tensors) -> Tensors:
 
 
 def _of_method(tensors: Tensors) -> Tensors:
-    return omit(tensors, MOMENTS, SUMMED)
+    return omit(tensors, MOMENTS, SUMMED, CENTRING)
 
 
 def _state_of_method(state: State) -> State:

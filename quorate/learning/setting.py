@@ -63,6 +63,7 @@ class Setting:
     left_out_labels: labels of the data that count as unknown everywhere, because masks would not hide their sums.
     penalty_unit: the unit of a method's penalty, unless its parameters name one (see `learning.penalties`).
     is_standardised: the features are those of `model.standardise`, and `dim` and `texts` have their length.
+    has_aimed_gates: the model began in a run with noisy steps, so its gates need shorter steps (see `adapters.gate`).
     """
 
     experiment: experiment.Experiment
@@ -80,6 +81,7 @@ class Setting:
     left_out_labels: tuple[str, ...] = ()
     penalty_unit: Unit = "weights"
     is_standardised: bool = False
+    has_aimed_gates: bool = False
 
     @property
     def constants_once(self) -> bool:

@@ -65,6 +65,17 @@ def variance_of(moments: torch.Tensor) -> torch.Tensor:
     return (moments[1] - moments[0].square()).clamp(min=0)
 
 
+def even_moments(mean: torch.Tensor, radius: float) -> torch.Tensor:
+    """Return the moments (2, N) of features at this distance from their mean, if all numbers vary alike."""
+    return torch.stack([mean, mean.square() + radius**2 / len(mean)])
+
+
+def are_even(moments: torch.Tensor) -> bool:
+    """Whether these are `even_moments`."""
+    variances = variance_of(moments)
+    return bool(variances.min() > 0.99 * variances.max())
+
+
 def standardised_setting(setting: Setting) -> Setting:
     """Return the setting as a method on standardised features sees it."""
     more = len(frozen_probe.input_shares(setting.dim, setting.statistics))
@@ -90,10 +101,17 @@ class Standardiser(nn.Module):
         damped = variance + DAMPING * variance.mean()
         self.register_buffer("mean", moments[0].clone())
         self.register_buffer("factor", torch.where(damped > 0, shares.to(damped.device) / damped, 0).sqrt())
-        self.dim = setting.dim
+        self.dim, self.variance = setting.dim, variance
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """(B, D + statistics) -> (B, D + inputs)."""
-        inputs = frozen_probe.inputs(x, self.dim)
+        return self._of_inputs(frozen_probe.inputs(x, self.dim))
+
+    def made_up(self, count: int, generator: torch.Generator) -> torch.Tensor:
+        """Return random standardised features that have the moments."""
+        drawn = torch.randn(count, len(self.mean), generator=generator).to(self.mean)
+        return self._of_inputs(self.mean + self.variance.sqrt() * drawn)
+
+    def _of_inputs(self, inputs: torch.Tensor) -> torch.Tensor:
         embedding, standardised = inputs[:, : self.dim], (inputs - self.mean) * self.factor
         return LENGTH * torch.cat([EMBEDDING_SHARE * embedding, standardised], dim=1)

@@ -9,7 +9,8 @@ import torch
 from quorate.compute.tensors import Tensors, fingerprint, norm
 from quorate.infra.plugins import load, names, plugin_class
 from quorate.learning.method import Client, Examples, Method, State, Update
-from quorate.learning.opening import can_open, with_opening
+from quorate.learning.noisy_opening import NoisyOpening
+from quorate.learning.opening import can_open
 from quorate.learning.setting import Setting
 from quorate.schemas.base import Choice
 from quorate.schemas.messages import ALL
@@ -37,7 +38,7 @@ def _cases() -> list[object]:
         method = load(PACKAGE, Choice(name=name, params=params))
         kinds = [
             "plain",
-            *(["standardised"] if can_open(method) and with_opening(method).traits.noisy_steps and not params else []),
+            *(["standardised"] if can_open(method) and not params else []),
         ]
         kinds += ["multi_label"] if "multi_label" in method.traits.objectives and not params else []
         found += [pytest.param((name, params, kind), id="-".join([name, *params, kind])) for kind in kinds]
@@ -52,7 +53,7 @@ def case(request: pytest.FixtureRequest) -> tuple[Method, Setting]:
         objective="multi_label" if kind == "multi_label" else "single_label", rounds={"versions": TASKS},
     )  # fmt: skip
     method = load(PACKAGE, asked.method)
-    return with_opening(method) if kind == "standardised" else method, setting(asked)
+    return NoisyOpening(method, asked) if kind == "standardised" else method, setting(asked)
 
 
 def owner(of: Setting, count: int, seed: int) -> Client:

@@ -125,7 +125,7 @@ def test_only_methods_compare_the_name_of_a_method():
 def test_the_opening_round_defines_each_hook_that_could_see_features_tensors_or_versions():
     hooks = {name for name, member in vars(Method).items() if inspect.isroutine(member) and not name.startswith("__")}
     forwarded = {name for name in hooks if not inspect.isfunction(vars(Opening).get(name))}
-    sees_none = {"adapter_of", "adam_steps", "_is_calibrated"}
+    sees_none = {"adapter_of", "adam_steps", "_is_calibrated", "rule_out_noise"}
     assert forwarded == sees_none, "define it in Opening, or list it if it sees none of these"
 
 

@@ -6,7 +6,7 @@ from quorate.schemas.messages import ClientResult, Manifest, Rejected, TaskFailu
 from quorate.schemas.run_records import OpenTask
 
 TOO_LATE = Rejected(reason="first update", detail="after version 1 the masks of the others would not hide it")
-HEAD_IS_FITTED = Rejected(reason="first update", detail="it holds only moments, and version 1 has them already")
+HEAD_IS_FITTED = Rejected(reason="first update", detail="it holds only moments, and their round is over")
 STARTED_ANEW = Rejected(reason="started anew", detail="it belongs to the early model")
 
 
@@ -33,7 +33,7 @@ def rejection(state: RunState, task: OpenTask, result: ClientResult) -> Rejected
         return Rejected(reason="counted", detail=f"{client} has counted for version {task.base}")
     if state.has_moved(task, client):
         return Rejected(reason="moved", detail=f"{client} is not in {task.group} any more")
-    if has_moments(state, task) and not state.is_first_round:
+    if has_moments(state, task) and task.base != state.version:
         return HEAD_IS_FITTED
     if state.lag(task) > state.spec.max_staleness:
         return Rejected(reason="too stale", detail=f"lags more than {state.spec.max_staleness} versions")
@@ -42,7 +42,7 @@ def rejection(state: RunState, task: OpenTask, result: ClientResult) -> Rejected
 
 def has_moments(state: RunState, task: OpenTask) -> bool:
     """Whether the update of a task holds the moments of its features."""
-    return state.rules.begins_with_moments and task.base == state.first_version
+    return state.rules.begins_with_moments and 0 <= task.base - state.first_version < max(1, state.rules.opening_rounds)
 
 
 def _out_of_step(state: RunState, task: OpenTask, result: ClientResult) -> Rejected | None:

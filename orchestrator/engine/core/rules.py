@@ -58,7 +58,8 @@ class Rules:
     # What the method and the aggregator are like.
     trains: bool = True  # there are versions after version 0
     is_incremental: bool = False  # each update changes a running sum, so it must count exactly once
-    begins_with_moments: bool = False  # only round 1 takes the moments of the features
+    begins_with_moments: bool = False  # the first rounds only take the moments of the features
+    opening_rounds: int = 0  # of `model.standardise`; only a run with noisy steps has several
     ensembles: bool = False  # other groups go on while a worker refines the model of one
     keeps_latest: bool = False  # the run needs each client's last counted update
     has_moving_averages: bool = False  # so a stand-in has a part in how far the model moves

@@ -1,5 +1,6 @@
 """Takes from a plan what the core needs to know of it."""
 
+from quorate.learning.opening import Opening
 from quorate.orchestrator.engine.core.rules import Rules
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.simulation.simulator import Simulator
@@ -21,6 +22,7 @@ def rules_of(plan: Plan, run: str, simulator: Simulator, *, is_instant: bool) ->
         trains=traits.trains,
         is_incremental=traits.incremental,
         begins_with_moments=plan.method.begins_with_moments,
+        opening_rounds=plan.method.rounds if isinstance(plan.method, Opening) else 0,
         ensembles=traits.ensembles,
         keeps_latest=plan.aggregator.recalls or traits.ensembles or plan.experiment.rounds.keep_latest,
         has_moving_averages=bool(plan.moving_averages),

@@ -1,11 +1,16 @@
 """FedCLIP's attention gate on the image feature."""
 
+import math
+
 import torch
 from torch import nn
 
+from quorate.compute.tensors import Tensors
+from quorate.learning.conditioning import STEP
 from quorate.learning.layers import random_linear
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
+from quorate.learning.standardised import EMBEDDING_SHARE, LENGTH
 from quorate.learning.training import Recipe
 from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.experiment import Experiment
@@ -18,6 +23,12 @@ BOTTLENECK_RECIPE = {"optimiser": "sgd", "lr": 0.025, "epochs": 3}
 
 UNITS, GAIN = 32, 10
 """Of `BottleneckGate`. Its second layer has few inputs, so without a gain on its outputs it would hardly move."""
+
+RANGE = 40.0
+"""How far a hidden unit of an aimed gate can move the logits. It works where tanh is nearly straight."""
+
+ZERO_SHOT = 0.3
+"""The share of zero-shot's logits with which an aimed gate starts, like a linear head on standardised features."""
 
 
 class AttentionGate(nn.Module):
@@ -69,6 +80,41 @@ def gate_for(setting: Setting, generator: torch.Generator) -> nn.Module:
     return (BottleneckGate if setting.is_standardised else AttentionGate)(setting.texts, setting.scale, generator)
 
 
+def aimed_gates(model: Tensors, texts: torch.Tensor, mean: torch.Tensor, radius: float) -> Tensors:
+    """Return the model with each untrained `BottleneckGate` prepared for noisy steps.
+
+    Noise in a second layer that has yet to find its directions would drown the first. So the second layer is computed:
+    each hidden unit moves the logits of the mean embedding along one direction. The steps then go almost only to the
+    first layer, which learns as a linear head would. texts: times the logit scale, (K, D). mean, radius: of the unit
+    embeddings. The standardised feature has no inner blocks.
+    """
+    shape = (2 * len(mean), UNITS)
+    second = [name for name, t in model.items() if name.endswith("gate.weight") and t.shape == shape and not t.any()]
+    aimed = dict(model)
+    for prefix in (name.removesuffix("gate.weight") for name in second):
+        for name, first_rows in _aimed(texts - texts.mean(dim=0), mean, radius).items():
+            aimed[prefix + name] = torch.cat([first_rows, model[prefix + name][len(first_rows) :]])
+    return aimed
+
+
+def _aimed(texts: torch.Tensor, mean: torch.Tensor, radius: float) -> Tensors:
+    """The first rows of a gate's tensors. It gives both parts of a feature the same length, and centres zero-shot."""
+    dim, texts = len(mean), texts * math.sqrt(0.5)
+    softened = (mean.square() + mean.square().mean()).clamp(min=1e-12).rsqrt()  # a few numbers hold half of the length
+    basis, strengths, directions = torch.linalg.svd(texts * mean * softened, full_matrices=False)
+    units = min(UNITS, int((strengths > 1e-2 * strengths[0]).sum()))
+    second = torch.zeros(2 * dim, UNITS)
+    second[:dim, :units] = softened[:, None] * directions[:units].T / strengths[:units] * (RANGE / GAIN)
+    of_units = basis[:, :units].T @ texts / RANGE
+    damping = (ZERO_SHOT / math.sqrt(0.5) - 1) * radius / LENGTH * of_units
+    return {
+        "hidden.weight": torch.cat([torch.zeros(units, dim), damping], dim=1),
+        "hidden.bias": -of_units @ mean,
+        "gate.weight": second,
+        "gate.bias": torch.cat([torch.zeros(dim), torch.full((dim,), math.log(EMBEDDING_SHARE) / GAIN)]),
+    }
+
+
 def bottleneck_recipe(asked: Recipe) -> dict[str, object]:
     """Return the values that `BottleneckGate` takes for unset parameters. A learning rate suits only its optimiser."""
     written = asked.model_fields_set | ({"optimiser", "lr"} if asked.names_steps() else set())
@@ -80,6 +126,8 @@ def for_gate(recipe: Recipe, setting: Setting) -> Recipe:
 
     Adam moves every weight by about the learning rate, so the outputs of a wider layer move further.
     """
+    if setting.has_aimed_gates:
+        return recipe.conditioned(optimiser="sgd", lr=STEP / (RANGE * LENGTH) ** 2, cautious=False)
     if setting.is_standardised:
         return recipe.conditioned(**bottleneck_recipe(recipe), cautious=False)
     return recipe.conditioned(lr=recipe.lr * min(1, WIDTH / setting.dim), cautious=False)

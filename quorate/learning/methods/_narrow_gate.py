@@ -94,6 +94,10 @@ class NarrowGate(nn.Module):
         scores = torch.stack([member.scores(inputs) for member in self.members])  # type: ignore[operator]
         return self.readout(torch.softmax(scores.mean(dim=0), dim=1) * x[:, : self.widths[0]])
 
+    def made_up(self, count: int, generator: torch.Generator) -> torch.Tensor:
+        """Return random features with its mean and deviation."""
+        return self.mean + self.deviation * torch.randn(count, len(self.mean), generator=generator).to(self.mean)
+
 
 def standardised(x: torch.Tensor, mean: torch.Tensor, deviation: torch.Tensor, widths: list[int]) -> torch.Tensor:
     """The centred numbers with the variance 1 / parts; 0 as long as no deviation is known."""
@@ -129,9 +133,7 @@ class NarrowGates:
     def restore(self, model: Tensors) -> NarrowGate:
         """The gate of the owners. Until that on the inner blocks has trained, that on the embedding answers."""
         prefix = INNER if self.setting.statistics and model[INNER + "deviation"].any() else ""
-        gate = self.gate(prefix, None).to(self.setting.texts.device)
-        gate.load_state_dict({name: model[prefix + name] for name in gate.state_dict()})
-        return gate
+        return self._loaded(prefix, model)
 
     @one_thread()
     def train(self, client: Client, recipe: Recipe) -> tuple[Tensors, float]:
@@ -150,10 +152,28 @@ class NarrowGates:
                 trained |= prefixed(name, member.state_dict())
         return trained | {name: t + 1 for name, t in model.items() if name.endswith(FOLDS_BEGUN)}, loss
 
+    def noisy_change(self, client: Client, recipe: Recipe) -> Tensors:
+        """Return the change of the model by noisy steps. The gates share the noise, and keep their moments."""
+        assert client.noise is not None, "only an owner with noise takes noisy steps"
+        model = client.incoming
+        changed = {name: torch.zeros_like(t) for name, t in model.items()}
+        for prefix in self._prefixes:
+            gate = self._loaded(prefix, model)
+            examples = Examples(client.train.x[:, : len(gate.mean)], client.train.y)
+            noise = client.noise.part(1 / len(self._prefixes)).like(gate.made_up)
+            fit(gate, examples, recipe, client.generator(prefix), noise=noise)
+            changed |= {prefix + name: t - model[prefix + name] for name, t in gate.state_dict().items()}
+        return changed
+
     @property
     def _prefixes(self) -> tuple[str, ...]:
         """Of the gates; the last is that of the owners."""
         return ("", INNER) if self.setting.statistics else ("",)
+
+    def _loaded(self, prefix: str, model: Tensors) -> NarrowGate:
+        gate = self.gate(prefix, None).to(self.setting.texts.device)
+        gate.load_state_dict({name: model[prefix + name] for name in gate.state_dict()})
+        return gate
 
     def _widths(self, prefix: str) -> list[int]:
         return [self.setting.dim, *(self.setting.statistics if prefix else ())]

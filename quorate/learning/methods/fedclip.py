@@ -1,5 +1,6 @@
 """FedCLIP: clients train and send only an attention gate on the image feature."""
 
+import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Annotated, Literal, Self
 
@@ -8,7 +9,7 @@ from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt, field_
 from torch import nn
 
 from quorate.compute.tensors import Tensors
-from quorate.learning.adapters.gate import AttentionGate, for_gate
+from quorate.learning.adapters.gate import for_gate, gate_for
 from quorate.learning.local import Fit, LocalMethod
 from quorate.learning.method import Client, State, Traits, Update, first_generator
 from quorate.learning.methods import _narrow_gate, _training_error
@@ -59,6 +60,10 @@ class FedClip(LocalMethod):
     class per image. Its means and deviations must arrive exactly. So a run with privacy, transforms, a lossy codec or
     another `server_lr` takes preset `default` instead, and says so (docs/reference/combinations.md). If you have
     written both `preset: narrow` and these defaults, such a run is refused.
+
+    With privacy per image or group, preset `default` opens with rounds that centre the embedding (`model.standardise`).
+    Its gate then has 32 hidden units, which start aimed at the classes. After `start_from`, a narrow gate keeps its
+    means and deviations, and takes noisy steps too.
     """
 
     when = (
@@ -87,9 +92,11 @@ class FedClip(LocalMethod):
         "it takes at least ten steps of AdamW per round, with cross-entropy, and weights owners by their images",
         "with `track_error`, its learning rate falls with the training error, and the run ends when that is low",
         "it trains one more gate on the embedding alone, for owners that took no part",
+        "with privacy per image or group, the gate has 32 hidden units, and its second layer is first computed from "
+        "the class texts and the noisy mean embedding; each round takes one clipped and noisy step of SGD",
     )
     profile = MethodProfile(adapter="gate", has_narrow_gate=True, zero_shot_share=0.75, gains_by_restart=True)
-    traits = Traits(objectives=OBJECTIVES, noisy_steps=True)
+    traits = Traits(objectives=OBJECTIVES, standardised=True, noisy_steps=True)
 
     class Params(AutoSteps):
         """A preset, and changes to it.
@@ -140,8 +147,9 @@ class FedClip(LocalMethod):
         self.recipe = PRESETS[params.preset].model_copy(update=changes)
         if self._is_narrow:
             self.traits = Traits(
-                inner_blocks=True, cross_validates=True, has_constants=True, moving_averages=(_training_error.ERROR,)
-            )
+                inner_blocks=True, cross_validates=True, has_constants=True, moving_averages=(_training_error.ERROR,),
+                noisy_steps=self.traits.noisy_steps and not params.track_error,
+            )  # fmt: skip
 
     def model_warnings(self, setting: Setting) -> Iterator[str]:
         """Name the parameters that have no effect."""
@@ -150,10 +158,10 @@ class FedClip(LocalMethod):
             yield from unused_auto_steps(self.params, "preset narrow always standardises its inputs (set lr)")
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
-        """The gate. Unless it is narrow, it has 2 (D^2 + D) parameters."""
+        """The gate. Unless it is narrow or its features are standardised, it has 2 (D^2 + D) parameters."""
         if self._is_narrow:
             return _narrow_gates(self, setting).gate("", generator)
-        return AttentionGate(setting.texts, setting.scale, generator)
+        return gate_for(setting, generator)
 
     def init(self, setting: Setting) -> State:
         """Version 0. With preset `narrow` it has several gates."""
@@ -215,6 +223,10 @@ class FedClip(LocalMethod):
 
 
 def _train_narrow(method: FedClip, client: Client) -> Update:
+    if client.noise:
+        gates = _narrow_gates(method, client.setting)
+        recipe = method.recipe.conditioned() if not method.params.names_steps() else method.recipe
+        return make_update(client, recipe, gates.noisy_change(client, recipe), loss=math.nan, validation=math.nan)
     joint = method.restore(client.setting, client.group, client.incoming)
     recipe, tracked = method.recipe, dict[str, torch.Tensor]()
     if _training_error.ERROR in client.incoming:

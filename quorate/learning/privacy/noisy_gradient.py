@@ -5,17 +5,18 @@ in units of the model's *gain*: the length of the gradient for an error of lengt
 random features, which costs no privacy.
 """
 
+from collections.abc import Mapping
+
 import torch
 from torch import nn
 from torch.nn import functional
 
-from quorate.compute.tensors import Tensors
 from quorate.learning.privacy.image_gradients import ImageGradients, ImageLoss
-from quorate.learning.privacy.task_noise import Noise
+from quorate.learning.privacy.task_noise import MadeUp, Noise
 from quorate.learning.privacy.unit_sums import Factors, squared_norms
 
 LENGTH = 15.0
-"""Of the random features: about that of a raw embedding, and of a standardised feature."""
+"""Of random features if nothing is known of the real ones: about that of a raw embedding."""
 
 BIAS = 0.2
 """The most that all biases together may have of a gradient's length, relative to the matrices. A few numbers would
@@ -35,7 +36,7 @@ class NoisyGradient:
             raise ValueError("a noisy step takes all training examples of the owner")
         self.x, self.y, self.loss, self.noise = x, y, loss, noise
         self.gradients = ImageGradients(module, x.new_zeros(1, x.shape[1]))
-        probed = _of_random_features(self.gradients, x.new_zeros(self.gradients.images, x.shape[1]))
+        probed = _of_random_features(self.gradients, x.new_zeros(self.gradients.images, x.shape[1]), noise.made_up)
         self.scales = _scales(probed, self.gradients.parameters)
         self.gain = max(LEAST_GAIN, _length(self._scaled(probed, 1.0)))
 
@@ -62,16 +63,18 @@ class NoisyGradient:
         return {name: (left * (by * self.scales[name]), right) for name, (left, right) in factors.items()}
 
 
-def _of_random_features(gradients: ImageGradients, like: torch.Tensor) -> Factors:
+def _of_random_features(gradients: ImageGradients, like: torch.Tensor, made_up: MadeUp | None) -> Factors:
     """The gradients for random errors. These add up to 0 over the classes, as those of a softmax do."""
     generator = torch.Generator().manual_seed(0)
-    x = LENGTH * functional.normalize(torch.randn(like.shape, generator=generator), dim=1)
+    x = made_up(len(like), generator) if made_up else None
+    if x is None or x.shape != like.shape:  # a method may train a model on other inputs than its features
+        x = LENGTH * functional.normalize(torch.randn(like.shape, generator=generator), dim=1)
     errors = torch.randn(len(like), gradients.logits, generator=generator)
     errors = functional.normalize(errors - errors.mean(dim=1, keepdim=True), dim=1)
     return gradients.of(x.to(like), errors.to(like), lambda logits, error: (logits * error).sum())
 
 
-def _scales(probed: Factors, parameters: dict[str, nn.Parameter] | Tensors) -> dict[str, float]:
+def _scales(probed: Factors, parameters: Mapping[str, torch.Tensor]) -> dict[str, float]:
     biases = {name: factors for name, factors in probed.items() if parameters[name].dim() < 2}
     of_biases = _length(biases)
     of_matrices = _length({name: factors for name, factors in probed.items() if name not in biases})

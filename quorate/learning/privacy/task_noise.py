@@ -21,13 +21,16 @@ from quorate.schemas.privacy import UNIT_CLIP
 COUNT_SHARE = 0.01
 """The part of a task's cost that pays for counting the units."""
 
-PRIOR = 600.0
-"""With so many units per standard deviation of a whole run's noise, automatic steps have half their full length."""
+PRIOR = 50.0
+"""`Noise.size` adds so many units for each task of the run, per standard deviation of the whole run's noise."""
 
 ROUNDING = 1e-9
 """Shares such as thirds may exceed 1 by this much together. The noise is raised to cover it."""
 
 ROWS = 256
+
+MadeUp = Callable[[int, torch.Generator], torch.Tensor]
+"""Returns so many random features that resemble the owners'. It knows only what all owners know."""
 
 
 @dataclass
@@ -38,7 +41,7 @@ class Noise:
     units: the patient or other unit of each example, (N,). They are exact, so only this class may read them.
     count: the noisy number of units, at least 1. size: the count plus a number that grows with the noise. Sums are
     divided by it and updates are weighted by it, so its own noise cancels in the mean of the owners.
-    clip: `privacy.clip`. left: the share that is not spent yet.
+    clip: `privacy.clip`. left: the share that is not spent yet. made_up: see `like`.
     """
 
     multiplier: float
@@ -47,6 +50,7 @@ class Noise:
     size: float
     clip: float = UNIT_CLIP
     left: float = 1.0
+    made_up: MadeUp | None = None
 
     @classmethod
     def of_task(
@@ -58,12 +62,16 @@ class Noise:
         whole = cls(multiplier, units, 1.0, 1.0, clip)
         counted = float(whole.sum(torch.ones(len(units), 1, device=units.device), COUNT_SHARE))
         count = max(counted, multiplier / sqrt(COUNT_SHARE), 1.0)
-        size = count + PRIOR * multiplier / sqrt(tasks * owners)
+        size = count + PRIOR * multiplier * sqrt(tasks / owners)
         return replace(whole.part(whole.left), count=count, size=size)
 
     def part(self, share: float) -> "Noise":
         """Spend a share, and return it as a whole of its own, such as for one call of `fit`. Raises Refused."""
         return replace(self, multiplier=self._spend(share), left=1.0)
+
+    def like(self, made_up: MadeUp) -> "Noise":
+        """Hand over all that is left, with features on which `NoisyGradient` can try a model out."""
+        return replace(self.part(self.left), made_up=made_up)
 
     def sum(self, rows: torch.Tensor, share: float) -> torch.Tensor:
         """Return the noisy sum of the examples' rows: (N, D) -> float64 (D,). Raises Refused.

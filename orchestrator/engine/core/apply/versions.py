@@ -114,7 +114,8 @@ def _keep_latest(state: RunState, merged: facts.Merged, counted: list[Accepted])
         state.latest = dict(state.latest if merged.shares is None else merged.shares)
         return {}
     stand_ins = [update.client for update in owners.stand_ins(state, counted)]
-    if state.rules.keeps_latest:
+    is_centring = state.rules.experiment.privacy and state.version < state.rules.opening_rounds  # it has no models
+    if state.rules.keeps_latest and not is_centring:
         state.latest |= {update.client: update for update in counted}
     if state.spec.keep_latest:
         oldest = state.version + 1 - 2 * state.spec.max_staleness

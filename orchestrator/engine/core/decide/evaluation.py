@@ -60,7 +60,7 @@ def _is_due(state: RunState) -> bool:
         return True
     if state.has_last_version():
         return experiment.evaluate.final or is_regular
-    equals_version_0 = state.is_first_round or (experiment.model.standardise and state.version == 1)
+    equals_version_0 = state.is_first_round or state.version <= state.rules.opening_rounds
     return is_regular and not equals_version_0
 
 

@@ -1,0 +1,121 @@
+"""The opening of `model.standardise` for a method with noisy steps. Nothing exact leaves an owner.
+
+Features of similar images share most of their length, and the noise is proportional to the whole length. So the first
+rounds find the mean embedding, each by clipping around the last estimate (see `privacy.centring`). The variances of
+single numbers would be lost in the noise, so all get the same. A model of `start_from` brings its own moments, and the
+method then begins at once.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+import torch
+from torch.nn import functional
+
+from quorate.compute.tensors import Tensors, below, omit, prefixed
+from quorate.learning.adapters.gate import aimed_gates
+from quorate.learning.method import Client, Method, State, Sum, Update
+from quorate.learning.opening import CENTRING, Opening, standardised_clients
+from quorate.learning.orchestrator_plugins import Aggregator, Fold
+from quorate.learning.privacy.centring import Centre
+from quorate.learning.setting import Setting
+from quorate.learning.standardised import OF_EMBEDDING, Standardiser, even_moments
+from quorate.schemas.errors import Refused
+from quorate.schemas.experiment import Experiment
+
+CENTRE, TEXTS, DONE, SUMS = (CENTRING + name for name in ("centre.", "texts", "done", "sums"))
+"""While the opening lasts, a model has the estimate, the class texts times the logit scale, and the number of rounds
+that are merged. An update then has only the sums."""
+
+MOST_ROUNDS, SHARE_OF_ROUNDS = 4, 0.25
+COUNTED, ALONG = 0.2, 0.97
+"""The weights of a unit's count and of its offset in its row. Together they are shorter than 1."""
+BLANKS = 256
+"""So many zeros end each row. They cost no privacy, and show the server how much noise a sum has."""
+
+
+def centring_rounds(experiment: Experiment) -> int:
+    """Return how many of the run's versions the opening takes."""
+    if experiment.start_from or not experiment.privacy:
+        return 0
+    rounds = min(experiment.rounds.versions, experiment.privacy.participations)
+    return min(MOST_ROUNDS, max(1, int(SHARE_OF_ROUNDS * rounds)))
+
+
+class NoisyOpening(Opening):
+    """Runs the rounds that centre the embedding, and then the method."""
+
+    def __init__(self, method: Method, experiment: Experiment) -> None:
+        super().__init__(method)
+        self.rounds = centring_rounds(experiment)
+        self.traits = replace(method.traits, inner_blocks=not self.rounds, noisy_steps=True)
+
+    def init(self, setting: Setting) -> State:
+        """The method's version 0, with what the opening needs."""
+        if not self.rounds:
+            return self._first_state(setting, {})
+        room = {TEXTS: setting.scale * setting.texts.cpu(), DONE: torch.zeros(1)}
+        return self._first_state(setting, room | prefixed(CENTRE, vars(Centre.unknown([setting.dim]))))
+
+    def train(self, client: Client) -> Update:
+        """Send the noisy sum of the offsets from the centre, and later the method's update. Raises Refused."""
+        noise = client.noise
+        if noise is None:
+            raise Refused("the opening of a private run needs the noise of its task")
+        if not self.is_opening(client.incoming):
+            typical = Standardiser(client.setting, client.incoming).made_up
+            return self.method.train(replace(standardised_clients([client], self.rounds)[0], noise=noise.like(typical)))
+        embeddings = functional.normalize(client.train.x[:, : client.setting.dim], dim=1)
+        offsets = _centre(client.incoming).offsets(embeddings)
+        rows = functional.pad(ALONG * offsets / offsets.norm(dim=1, keepdim=True).clamp(min=1), (0, 1), value=COUNTED)
+        total = noise.sum(functional.pad(rows, (0, BLANKS)), share=1)
+        return Update({SUMS: (total / noise.size).float()}, 1.0 if self.method.weights_owners_equally else noise.size)
+
+    def train_many(self, clients: Sequence[Client]) -> Iterator[Update | Exception]:
+        """Each owner by itself."""
+        return Method.train_many(self, clients)
+
+    def form(self, model: Tensors) -> Tensors:
+        """The sums, and later that of the method."""
+        if not self.is_opening(model):
+            return super().form(model)
+        return {SUMS: torch.empty(model[TEXTS].shape[1] + 1 + BLANKS, device="meta")}
+
+    def implausible(self, update: Tensors, model: Tensors) -> str:
+        """Rows have length 1, and `Noise.size` is far above the noise."""
+        if not self.is_opening(model):
+            return super().implausible(update, model)
+        return "a mean offset is above 2" if update[SUMS].abs().max() > 2 else ""
+
+    def fold(self, aggregator: Aggregator, state: State, group: str) -> Fold:
+        """The plain sum, and later the method's fold."""
+        return Sum() if self.is_opening(state.tensors[group]) else super().fold(aggregator, state, group)
+
+    def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
+        """Move the centre. The last round of the opening stores it as the moments, and aims the model's gates."""
+        group = next(iter(folded))
+        model = state.tensors[group]
+        if not self.is_opening(model):
+            return super().merge(state, folded, server_lr)
+        centre = _moved(_centre(model), folded[group][SUMS].float())
+        model = model | prefixed(CENTRE, vars(centre)) | {DONE: model[DONE] + 1}
+        if model[DONE] >= self.rounds:
+            moments = even_moments(centre.mean, float(centre.radius))
+            model = aimed_gates(omit(model, CENTRING), model[TEXTS], centre.mean, float(centre.radius))
+            model[OF_EMBEDDING] = moments
+        return replace(state, tensors={group: model})
+
+    def is_opening(self, model: Tensors) -> bool:
+        """Whether the model still looks for its centre."""
+        return DONE in model
+
+
+def _centre(model: Tensors) -> Centre:
+    return Centre(**below(CENTRE, model))
+
+
+def _moved(centre: Centre, sums: torch.Tensor) -> Centre:
+    """The sums may have any common factor. A count that is lost in the noise must not make the step huge."""
+    offsets, count, blanks = sums.split([len(centre.mean), 1, BLANKS])
+    noise = max(float(blanks.square().mean().sqrt()), 1e-12)
+    return centre.moved(offsets / ALONG, max(float(count), noise) / COUNTED, noise / ALONG)
