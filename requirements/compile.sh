@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Pin every dependency with hashes, for every platform. Run it after a change of pyproject.toml: what is pinned stays as it
 # is where it still fits; `compile.sh --upgrade` takes the newest of everything.
-#   base.txt   what Quorate needs to run and the extras `dicom` and `privacy`, without torch
+#   base.txt   what Quorate needs to run and the extra `dicom`, without torch
 #   torch.txt  torch, torchvision and what they bring: replaced as a whole for another build of torch
 #   torch-cpu.txt  the CPU builds of the same torch and torchvision; with hashes if their index can be reached
 #   dev.txt    the other extras but `local`, tests and linters
@@ -13,8 +13,8 @@ opt=(--universal --python-version 3.11 --generate-hashes --no-emit-index-url --n
 all=$(mktemp -d)
 trap 'rm -rf "$all"' EXIT
 cat requirements/{base,torch,dev}.txt >"$all/all.txt" # uv holds to what the output names already
-uv pip compile pyproject.toml "$@" --extra={dicom,heic,huggingface,mlflow,onnx,privacy,tensorboard} --group dev "${opt[@]}" -o "$all/all.txt"
-uv pip compile pyproject.toml --extra={dicom,privacy} -c "$all/all.txt" "${opt[@]}" -o "$all/runtime.txt"
+uv pip compile pyproject.toml "$@" --extra={dicom,heic,huggingface,mlflow,onnx,tensorboard} --group dev "${opt[@]}" -o "$all/all.txt"
+uv pip compile pyproject.toml --extra=dicom -c "$all/all.txt" "${opt[@]}" -o "$all/runtime.txt"
 printf 'torch\ntorchvision\n' | uv pip compile - -c "$all/all.txt" "${opt[@]}" -o "$all/torch.txt"
 python3 - "$all" <<'PY'
 import pathlib, re, sys

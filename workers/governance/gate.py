@@ -15,7 +15,6 @@ import safetensors
 import structlog
 
 from quorate.infra.formats.safetensors_header import read_header
-from quorate.infra.settings import require_extra
 from quorate.infra.state_store.stream import Author, Entry, StreamWriter
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ApprovalPending, LedgerError, Refused
@@ -100,8 +99,6 @@ class Gate:
             self._approvals.request(task.run, experiment)
             message = f"the owner has not approved experiment {sha256[:SHOWN]} yet"
             raise ApprovalPending(message, hint=f"at the site: quorate approve {sha256[:SHOWN]}")
-        if experiment.unit_privacy:
-            require_extra("privacy", "dp_accounting")  # before other sites are charged
         self._admitted, self._task = experiment, task
 
     def still_agrees(self, experiment: Experiment) -> bool:

@@ -64,7 +64,7 @@ class RunSpending:
 
 @dataclass
 class Spending:
-    """That of all runs. A release that is sent again counts once. Exact figures need the extra `privacy`."""
+    """That of all runs. A release that is sent again counts once."""
 
     runs: dict[RunKey, RunSpending] = field(default_factory=dict)
 

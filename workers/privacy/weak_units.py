@@ -28,7 +28,6 @@ from quorate.data.splitting.private_units import private_units
 from quorate.infra.terminal.formatting import counted, path_text
 from quorate.learning.privacy.accounting import cost_of, epsilon_of
 from quorate.schemas.advice import Command, Flag, Wording, advise
-from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 
 LISTS_THEM = Wording(advise("; `{}` lists them", Command("check", "FILE", Flag("verbose"))), datasets="")
@@ -57,10 +56,7 @@ class Promise:
 
     def weakened(self, norms: float) -> str:
         """Return e.g. `up to 55.8`: the epsilon of so many norms, rounded up."""
-        try:
-            epsilon = epsilon_of(norms**2 * cost_of(self.epsilon, self.delta), self.delta)
-        except ConfigError:  # the extra `privacy` is missing
-            return "larger"
+        epsilon = epsilon_of(norms**2 * cost_of(self.epsilon, self.delta), self.delta)
         step = 100 if epsilon < 10 else 10 if epsilon < 100 else 1
         return f"up to {ceil(step * epsilon) / step:,.12g}"
 

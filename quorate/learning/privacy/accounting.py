@@ -7,8 +7,6 @@ from functools import cache, lru_cache
 from math import sqrt
 from types import ModuleType
 
-from quorate.infra.settings import require_extra
-
 NEXT_TO_NONE = 1e-7
 
 
@@ -35,7 +33,7 @@ def epsilon_of(cost: float, delta: float) -> float:
 
 
 def _library() -> ModuleType:
-    require_extra("privacy", "dp_accounting")
+    """It takes a second to import."""
     import dp_accounting  # noqa: PLC0415
 
     library: ModuleType = dp_accounting

@@ -7,7 +7,6 @@ from quorate.infra.plugins import plugin_class
 from quorate.orchestrator.privacy.budget import group_epsilon
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.disclosure import in_words
-from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.migrations import reports as stored_reports
@@ -122,7 +121,4 @@ def _guarantees_of_sites(spent: PrivacySpent, sites: Sequence[str], evaluations:
 
 
 def _epsilon(spent: PrivacySpent, norms: float) -> str:
-    try:
-        return f"epsilon is at most {group_epsilon(spent, norms):g}"
-    except ConfigError:  # the machine that exports may lack the extra `privacy`
-        return "epsilon is larger"
+    return f"epsilon is at most {group_epsilon(spent, norms):g}"
