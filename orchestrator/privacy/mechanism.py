@@ -39,13 +39,16 @@ class Mechanism:
 
     key_holder: its URL. Raises SettingsError if it is needed and not set.
     has_own_noise: the owners take noisy steps. `experiment` and `privacy` are then those of a run without privacy.
+    members: as in `Protection`.
     received: the bytes of the sums of masks that it has sent, since the caller last set this to 0.
     """
 
     def __init__(
-        self, experiment: Experiment, budget: Budget | None, run: str, key_holder: str, *, has_own_noise: bool = False
-    ) -> None:
+        self, experiment: Experiment, budget: Budget | None, run: str, key_holder: str, *, has_own_noise: bool = False,
+        members: Iterable[str] = (),
+    ) -> None:  # fmt: skip
         self.budget = budget
+        self.members = tuple(sorted(members))
         if has_own_noise:
             experiment, budget = experiment.model_copy(update={"privacy": None}), None
         self.experiment, self.privacy, self.run = experiment, experiment.privacy, run
@@ -62,10 +65,11 @@ class Mechanism:
 
     def protection(self, server: Tensors) -> Protection:
         """What training tasks tell their clients. server: the server tensors of the current version."""
+        of_masks = Protection(public_key=self.public_key, members=self.members)
         if self.budget is None:
-            return Protection(public_key=self.public_key)
+            return of_masks
         clip = float(server.get(CLIP, self.budget.spec.clip))
-        return Protection(clip=clip, noise_multiplier=self.budget.noise_multiplier, public_key=self.public_key)
+        return of_masks.model_copy(update={"clip": clip, "noise_multiplier": self.budget.noise_multiplier})
 
     def sent_form(self, form: Tensors, scale: WideScale | None = None) -> Tensors:
         """Names and shapes of what a client sends for an update of this form."""
@@ -146,7 +150,7 @@ class Mechanism:
         return form | {clipping.UNCLIPPED: torch.zeros(1)} if self.privacy and self.privacy.adaptive_clip else form
 
     def _terms(self, words: int, scale: WideScale | None = None) -> Terms:
-        return mask_terms(self.experiment, self.run, words, scale)
+        return mask_terms(self.experiment, self.run, words, scale, self.members)
 
 
 def tried_at_key_holder(found: Description, experiment: Experiment, run: str, key_holder: str) -> Description | str:

@@ -148,7 +148,7 @@ class Protect(Transform):
         """The tensors to send. It overwrites the integers."""
         public_key = self._protection.public_key
         token = _token(self.enrolment, self.client)
-        terms = mask_terms(self.experiment, self.task.run, integers.nbytes // 4, scale)
+        terms = mask_terms(self.experiment, self.task.run, integers.nbytes // 4, scale, self._protection.members)
         sealed = masks.seal(seed, token, public_key, terms=terms, client=self.client, task_id=self.task.task_id)
         return {
             MASKED: torch.from_numpy(masks.add_mask(integers, seed).view("<i4")),
@@ -168,16 +168,18 @@ def trial_seed(experiment: Experiment, task: Task, client: str, enrolment: Enrol
     return SealedSeed(client=client, task_id=task.task_id, sealed=sealed.hex())
 
 
-def mask_terms(experiment: Experiment, run: str, length: int, scale: WideScale | None = None) -> Terms:
+def mask_terms(
+    experiment: Experiment, run: str, length: int, scale: WideScale | None = None, members: tuple[str, ...] = ()
+) -> Terms:
     """The terms on which the masks of a run may be removed. length: of an update, in 32-bit words.
 
     The key holder adds only updates of the same scale. Otherwise an orchestrator could name such a coarse one to all
     owners but one that they send zeros.
     """
+    terms = partial(Terms, run=run, threshold=experiment.rounds.floor, members=members)
     if scale:
-        hashed = digest(canonical(astuple(scale)))
-        return Terms(run=run, length=length // 2, threshold=experiment.rounds.floor, bits=64, scale=hashed)
-    return Terms(run=run, length=length, threshold=experiment.rounds.floor, noised=bool(experiment.unit_privacy))
+        return terms(length=length // 2, bits=64, scale=digest(canonical(astuple(scale))))
+    return terms(length=length, noised=bool(experiment.unit_privacy))
 
 
 def client_noise(experiment: Experiment, noise_multiplier: float) -> float:

@@ -88,8 +88,9 @@ class ProtectedRounds:
         has_own_noise = plan.method.adds_own_noise(plan.experiment)
         self.sums = bool(masked) or not has_own_noise
         self.mechanism = Mechanism(
-            plan.sealed_experiment, self.budget, lease.run, runtime.key_holder, has_own_noise=has_own_noise
-        )
+            plan.sealed_experiment, self.budget, lease.run, runtime.key_holder, has_own_noise=has_own_noise,
+            members=plan.members,
+        )  # fmt: skip
         self.only_replays = bool(masked) and _must_end(runtime, lease)
         if masked:
             require_key_holder(runtime, lease)

@@ -6,6 +6,7 @@ features lie, and the rest of the constants would be the missing owner's. So ver
 it has retries, and each later version needs exactly those of version 1.
 
 With any method, a site can demand the same with `protection: masks`. Version 1 then needs all owners too.
+This mode only keeps an honest run within that demand. The site enforces it (`workers.governance.masks`).
 """
 
 from collections.abc import Collection, Iterable
