@@ -2,14 +2,12 @@
 
 import json
 import shutil
-from dataclasses import replace
 
 import pytest
 
 from quorate.api.functions import read
 from quorate.orchestrator.experiment import label_rules
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.experiment import Data
 from quorate.workers.governance.masks import LATER_RUN
 from tests.support.findings import FINDINGS, write_table
@@ -17,7 +15,7 @@ from tests.support.hospitals import BACKBONE, SITES, Federation, Trouble
 from tests.support.masked_sites import MASKS, approve, enrolled, enrolment, sent
 from tests.support.small_runs import events
 from tests.support.sum_observer import Observer
-from tests.support.toys import COLOURS, paint
+from tests.support.toys import paint
 
 FOUR = (*SITES, "west")
 slow = pytest.mark.slow

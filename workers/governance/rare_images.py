@@ -24,10 +24,8 @@ Kind = tuple[str, int]
 def without_rare_images(owners: Owners, policy: Policy) -> tuple[Owners, tuple[str, ...]]:
     """Return the owners as a run may know them, and the classes whose names stay at the site.
 
-    Images that are left out can make another class rare, or a part too small. Other levels leave nothing out.
+    Images that are left out can make another class rare, or a part too small.
     """
-    if policy.level != "masks":
-        return owners, ()
     everyone = list((owners.clients | owners.held_out).values())
     before = _classes_in(everyone)
     while any(dropped := _too_rare(everyone, policy)):
