@@ -1,6 +1,7 @@
 """The list of everything that leaves a site. Model cards, `quorate check` and docs/reference/disclosure.md show it.
 
 A site enforces the same list: its gate keeps only those fields of a message that the run and the policy allow here.
+The level `noise` has a list of its own, `AT_NOISE`, so a new field stays at such a site unless it is added there.
 tests/runs/test_disclosure.py fails if a message has a field or a metric that is not listed.
 """
 
@@ -35,6 +36,8 @@ class Kind(StrEnum):
     """The few words with which a first screen covers all that leaves."""
 
     NAMES = "names and image counts"
+    CONFIRMED = "the names in its site.yaml"
+    NOISY_UPDATES = "noisy updates"
     UPDATES = "updates"
     FOLDS = "sums that include test images"
     OWN_MODEL = "an unprotected model of its images"
@@ -125,7 +128,7 @@ TRAINING = Disclosure(
     is_sent=_is_unprotected,
 )
 PRIVATE_STATE = Disclosure(
-    "a random id and the size of each private state, and whether it was lost or used",
+    "a random id of each private state, and whether it was lost or used",
     {"ClientResult": "private metrics", "Label": "private metrics", "metrics": "private_lost replaces_share"},
     kind=Kind.STATE,
 )
@@ -240,6 +243,57 @@ FILLED_FOLDS = Disclosure(
     is_sent=lambda experiment: _has_folds(experiment) and _has_masks(experiment),
     is_allowed=lambda policy: policy.allows_folds and policy.per_class,
 )
+ENCODED = Disclosure(
+    "how many images its workers have encoded, and how many are left",
+    {"Manifest": "encodes", "ClientResult": "encodes", "Label": "encodes"},
+    kind=Kind.STATE,
+    when="only at the level `none`",
+    is_allowed=lambda policy: policy.level == "none",
+)
+MACHINE = Disclosure(
+    "digests of its host's name and of the section `data` of site.yaml under a secret key",
+    {"Claim": "host config key_id"},
+    kind=Kind.STATE,
+)
+
+AT_NOISE = (
+    Disclosure(
+        "the name of the site, and the classes and held-out domains that its site.yaml lists",
+        {"Description": "site clients held_out classes", "Split": "uncounted", "ClientResult": "client"},
+        kind=Kind.CONFIRMED,
+        with_captions="the name of the site, and the held-out domains that its site.yaml lists",
+    ),
+    Disclosure(
+        "updates with noise, and as their weight 1 or a noisy count; epsilon covers both",
+        {"ClientResult": "update weight payload_bytes", "Label": "client weight", "BlobRef": "key sha256 size"},
+        kind=Kind.NOISY_UPDATES,
+    ),
+    NOISY_COUNTS,
+    PRIVATE_STATE,
+    Disclosure(
+        "what its policy demands, the epsilon left, and whether it is enrolled; a refusal of `privacy.unit` shows "
+        "whether its data name any patients",
+        {"Description": "trial_seeds same_members", "SealedSeed": "client task_id sealed"},
+        kind=Kind.STATE,
+    ),
+    MACHINE,
+    Disclosure(
+        "how its workers run: their random names, version, protocol, device, backbone, load and times, and the kind "
+        "of work that they are busy with",
+        {
+            "Manifest": "run task_id attempt worker results outputs encodes_on seconds device early",
+            "Description": "fingerprint",
+            "Activity": "work active_s",
+        },
+        kind=Kind.STATE,
+    ),
+    Disclosure(
+        "why it refuses a task, or why its machine has failed at one",
+        {"TaskFailure": "wire run task_id attempt code cause message refused pending"},
+        kind=Kind.STATE,
+    ),
+)
+"""All that leaves at the level `noise`. Only the updates and the noisy counts may depend on the images."""
 
 DISCLOSURES = (
     Disclosure(
@@ -433,11 +487,13 @@ DISCLOSURES = (
         kind=Kind.STATE,
     ),
     Disclosure(
-        "the number of its files, and digests of them, of its host's name and of its data settings under a secret "
-        "key, by which its workers compare their data",
-        {"Claim": "host config digests key_id files"},
+        "the number of its files, and digests of them under a secret key, by which its workers compare their data",
+        {"Claim": "digests files"},
         kind=Kind.DIGESTS,
+        when="only at the level `none`",
+        is_allowed=lambda policy: policy.level == "none",
     ),
+    MACHINE,
     Disclosure(
         "digests of its images, labels and split under a secret key, which show whether these differ in two runs",
         {"Description": "digests", "Digests": "key_id images training validation version"},
@@ -446,18 +502,17 @@ DISCLOSURES = (
         is_sent=shows_exact_sums,
     ),
     Disclosure(
-        "how its workers run: their random names, version, protocol, device, backbone, load, times and numbers of "
-        "encoded images",
+        "how its workers run: their random names, version, protocol, device, backbone, load and times",
         {
-            "Manifest": "run task_id attempt worker results outputs encodes seconds device early",
+            "Manifest": "run task_id attempt worker results outputs encodes_on seconds device early",
             "Description": "fingerprint",
-            "ClientResult": "encodes steps training_s",
-            "Label": "encodes",
+            "ClientResult": "steps training_s",
             "metrics": "queries alone_overdue per_class_withheld balanced_withheld comparisons_withheld "
             "auc_withheld thresholds_withheld no_shared_model",
         },
         kind=Kind.STATE,
     ),
+    ENCODED,
     Disclosure(
         "what a worker is busy with, such as reading features, what percentage of that is done, and the time left",
         {"Activity": "work percent left_s"},
@@ -472,6 +527,7 @@ DISCLOSURES = (
         kind=Kind.STATE,
     ),
 )
+"""What leaves at the lower levels."""
 
 POOL_ONLY = {
     "ClientResult": "pooled_recalls",
@@ -500,7 +556,8 @@ MOST_REVEALING: ExperimentJson = {
 
 def disclosures(experiment: ExperimentJson, policy: Policy | None = None) -> list[Disclosure]:
     """What may leave in a run of this experiment: a site with this policy, or else any site."""
-    return [item for item in DISCLOSURES if item.is_sent(experiment) and (policy is None or item.is_allowed(policy))]
+    rows = AT_NOISE if policy and policy.level == "noise" else DISCLOSURES
+    return [item for item in rows if item.is_sent(experiment) and (policy is None or item.is_allowed(policy))]
 
 
 def in_words(experiment: ExperimentJson, policy: Policy | None = None) -> list[str]:
@@ -576,7 +633,7 @@ def without_scores(result: ClientResult) -> ClientResult:
     return listed_part(result, listed([WITHOUT_SCORES, NOISY_COUNTS.fields]))
 
 
-def markdown_table() -> str:
-    """The whole list, as docs/reference/disclosure.md has it."""
-    rows = (f"| {item.what} | {item.when or 'always'} |" for item in DISCLOSURES)
+def markdown_table(items: Iterable[Disclosure] = DISCLOSURES) -> str:
+    """A whole list, as docs/reference/disclosure.md has it."""
+    rows = (f"| {item.what} | {item.when or 'always'} |" for item in items)
     return "\n".join(["| leaves a site | when |", "|---|---|", *rows])

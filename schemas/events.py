@@ -45,7 +45,7 @@ class Problem(Facts):
 
 
 class Owners(Facts):
-    """Who takes part. clients: the numbers of images in each part. adapters: by client, unless all train the same.
+    """Who takes part. clients: their numbers of images, if they tell. adapters: by client, unless all train the same.
 
     tests: by site. The pool, and a site in its own copy, have the empty name.
     """

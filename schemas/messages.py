@@ -7,7 +7,16 @@ import operator
 from collections.abc import Sequence
 from typing import Annotated, Literal
 
-from pydantic import Field, SecretStr, StringConstraints, ValidationError, field_serializer, model_validator
+from pydantic import (
+    Field,
+    SecretStr,
+    SerializerFunctionWrapHandler,
+    StringConstraints,
+    ValidationError,
+    field_serializer,
+    model_serializer,
+    model_validator,
+)
 
 from quorate.schemas.base import Frozen, Label, Name, Sha256, Shown, canonical, digest
 from quorate.schemas.causes import Cause, Reason, Rejection, WorkerCause
@@ -267,6 +276,7 @@ class Manifest(Frozen):
     seconds: wall time on the worker. device: where it trained, evaluated or merged: `cpu`, or the name of the GPU;
     followed by `with bf16 features` or `with int8 features` where the backbone's `precision` has chosen that.
     early: the task is an evaluation that goes on. These are its scores without the verdict; the answer repeats them.
+    encodes_on: a site that does not tell its `encodes` has more to encode after this `encode` task.
     """
 
     run: Name
@@ -279,6 +289,7 @@ class Manifest(Frozen):
     seconds: Seconds
     device: Shown = Field(default="cpu", exclude_if=lambda device: device == "cpu")
     early: bool = Field(default=False, exclude_if=operator.not_)
+    encodes_on: bool = Field(default=False, exclude_if=operator.not_)
 
     _migrate = model_validator(mode="before")(migrations.manifest)
 
@@ -323,6 +334,7 @@ class Split(Frozen):
 
     cross_validated: the training images that are in folds. They take the place of test images if there are none.
     empty_folds: how many folds have none of them. unscored: those of them that may only train.
+    uncounted: the site keeps all these numbers to itself. They are then 0 here, and missing in JSON.
     """
 
     train: Count = 0
@@ -331,6 +343,17 @@ class Split(Frozen):
     cross_validated: Count = Field(default=0, exclude_if=operator.not_)
     empty_folds: Count = Field(default=0, exclude_if=operator.not_)
     unscored: Count = Field(default=0, exclude_if=operator.not_)
+    uncounted: bool = Field(default=False, exclude_if=operator.not_)
+
+    @model_serializer(mode="wrap")
+    def _omit_unknown(self, serialise: SerializerFunctionWrapHandler):  # type: ignore[no-untyped-def]
+        """It has no return type, which would replace the fields in the JSON schema."""
+        return {"uncounted": True} if self.uncounted else serialise(self)
+
+    @property
+    def weight(self) -> int:
+        """What a client counts beside others: its training images, or 1 if it does not tell. 0: it does not train."""
+        return 1 if self.uncounted else self.train
 
     @property
     def images(self) -> int:

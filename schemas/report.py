@@ -218,7 +218,7 @@ class Report(Frozen):
         {}, exclude_if=operator.not_, description="if the training started anew: each owner's weight since then"
     )
     closed_without: dict[int, tuple[Name, ...]] = Field(description="per version, owners asked and not waited for")
-    encodes: NonNegativeInt = Field(description="images passed through the backbone; 0 if all features were cached")
+    encodes: NonNegativeInt = Field(description="images passed through the backbone; only sites at `none` tell theirs")
     queries: NonNegativeInt = Field(
         0, exclude_if=operator.not_, description="images sent to a black box, by all answers that arrived"
     )

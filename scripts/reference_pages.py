@@ -7,7 +7,7 @@ from pydantic import BaseModel
 
 from quorate.orchestrator.experiment import key_list
 from quorate.orchestrator.experiment.parameters import introduction, parameters
-from quorate.schemas.disclosure import markdown_table
+from quorate.schemas.disclosure import AT_NOISE, markdown_table
 from quorate.schemas.report import Report
 from quorate.schemas.scores.ranking import Ranking
 from scripts.plugin_pages import GENERATED
@@ -35,10 +35,39 @@ This is the complete list, for a site's security reviewer. [Privacy](../privacy.
 it. `quorate check site.yaml --verbose` prints the rows that your [policy](../sites.md#policy) allows in whole or in
 part.
 
-## In a run
+A site removes every field that is not listed for its level, also from the header of an update.
 
-A site removes every field that is not listed here, also from the header of an update. The exception is a method that
-the site itself adds under `plugins`. It may report further training metrics, unless the run has `privacy` or
+## At the level `noise`
+
+Only the updates and the noisy counts depend on the images. Counts, scores, digests and progress stay at the site.
+
+{at_noise}
+
+**Taking part and timing are not covered.** Others see that the site works for a run, and how long each task takes. That
+shows roughly how many images it has, and whether it had to encode new ones. They also see if its machine lacks the
+memory or the time, or if its data cannot be read at all.
+
+No single image makes the site refuse a task or fail at it:
+
+| if | the site |
+|---|---|
+| a file cannot be read | leaves it out |
+| an image has a class that `classes` in site.yaml or the run lacks | leaves it out |
+| one of an image's several labels is not in the run | ignores that label |
+| the unit is `group`, and an image has no patient | leaves it out |
+| it has no image to train or to test on | sends only the noise |
+| its data have a partition, or a column of owners | takes part as one owner |
+
+Its log says what it has left out. A site without `classes` names none. The run then takes those of the other sites, or
+`model.classes`.
+
+A *unit* of privacy is a patient where the data name one, and else an image. Identical files are always one unit, and so
+are patients who have a file in common. Pictures that were saved again count as different ones, and `quorate check`
+warns of them. No unit is both trained on and tested on: the site leaves out such test images, also in a given split.
+
+## At the levels `masks` and `none`
+
+A method that the site itself adds under `plugins` may report further training metrics, unless the run has `privacy` or
 `secure_aggregation`.
 
 {table}
@@ -60,8 +89,9 @@ the site itself adds under `plugins`. It may report further training metrics, un
 | a worker with keys starts | its class names, and whether it has several labels or captions | yes |
 | a worker runs | heartbeats and events for Celery Flower, without host names or paths | no |
 
-The site does not announce its classes if its policy has `approve: true`, `per_class: false` or a `min_count`, or allows
-no run. A site without [keys](../deploy.md#access-control) also answers the requests of Celery's monitors.
+At the level `noise`, these names are those of site.yaml. The site does not announce them if its policy has
+`approve: true`, `per_class: false` or a `min_count`, or allows no run.
+A site without [keys](../deploy.md#access-control) also answers the requests of Celery's monitors.
 
 ## Connections
 
@@ -71,14 +101,16 @@ A site opens no port, and sends no telemetry. It connects to these parties, whic
 - **The Hugging Face hub** is asked only for a backbone that is neither cached nor
   [copied in](../sites.md#a-site-without-internet). It sees the model's name, the versions of the libraries, and the
   machine's Hugging Face token if there is one. It lists its storage hosts at `/.well-known/meta.json`.
-- **A black-box model** receives the images, but only if both `site.yaml` and the experiment name it.
+- **A black-box model** receives the images, but only if both `site.yaml` and the experiment name it, and never at
+  the level `noise`.
 
 Quorate [turns off its libraries' telemetry](../../infra/telemetry.py), unless you have set those variables yourself. If
 your program imports such a library first, set them before that import.
 
 ## Small counts
 
-A site with a `min_count` never rounds a count from which a score is computed. It does this instead:
+Below the level `noise`, a site with a `min_count` never rounds a count from which a score is computed. It does this
+instead:
 
 | if this count is too small, but not zero | the site |
 |---|---|
@@ -95,8 +127,8 @@ A site with a `min_count` never rounds a count from which a score is computed. I
 Here *patients* means any kind of [group](../data.md#patients-and-splits). If the groups differ in size, the site uses
 their effective number, which is smaller.
 
-Plain accuracies and the number of encoded images stay exact. The totals of two runs show how many images you have
-added, and the number of files can suggest that you left some out.
+Plain accuracies stay exact, and the totals of two runs show how many images you have added. At the level `none`, the
+number of encoded images is exact too, and the number of files can suggest that you left some out.
 
 With a `min_count` or `per_class: false`, the site also refuses runs with `evaluate.thresholds: true`, or with an
 `evaluate.score` other than accuracy. With `thresholds: auto` it takes part, and the other sites choose the thresholds.
@@ -178,7 +210,7 @@ def pages() -> dict[str, str]:
         anchor = f"#{model.__name__.lower()}"
         ranking = ranking.replace(f"({anchor})", f"(report-json.md{anchor})")
     found = {
-        "reference/disclosure.md": DISCLOSURE.format(table=markdown_table()),
+        "reference/disclosure.md": DISCLOSURE.format(at_noise=markdown_table(AT_NOISE), table=markdown_table()),
         "reference/site-yaml.md": site,
         "reference/report-json.md": report.replace("(#ranking)", "(report-ranking.md)"),
         "reference/report-ranking.md": ranking,

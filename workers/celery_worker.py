@@ -313,8 +313,10 @@ def _as_site(state: StateStore, name: str, site: SiteData, on_look: Callable[[],
         run_states.copy_states(state, name, site.private)
         on_look()
 
+    private = None if site.policy.level == "none" else site.private
+    claim = claimed(state, name, site.data, site_secret(site.private), private)
     try:
-        with claimed(state, name, site.data, site_secret(site.private)), repeating(look, run_states.INTERVAL_S):
+        with claim, repeating(look, run_states.INTERVAL_S):
             yield
     finally:
         run_states.stop_copying(site.private)

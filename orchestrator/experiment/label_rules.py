@@ -24,7 +24,7 @@ def exposed_labels(sites: Iterable[Description], floor: int, clients: Collection
     recorders, complete = Counter[str](), 0
     for site in sites:
         for client, split in site.clients.items():
-            if not split.train or (clients is not None and client not in clients):
+            if not split.weight or (clients is not None and client not in clients):
                 continue
             if (labels := (site.recorded or {}).get(client)) is None:  # its list of labels says something about all
                 complete += 1

@@ -56,7 +56,7 @@ class Plan:
         """Return the plan for the sites of version 0."""
         if not (self.versions and self.experiment.secure_aggregation and any(site.same_members for site in sites)):
             return self
-        owners = (owner for site in sites for owner, split in site.clients.items() if split.train)
+        owners = (owner for site in sites for owner, split in site.clients.items() if split.weight)
         return replace(self, members=frozenset(owners))
 
     @property

@@ -63,12 +63,17 @@ def of_owners(owners: Owners) -> list[Voter]:
 
 
 def of_descriptions(sites: Iterable[Description]) -> list[Voter]:
-    """Return the voters of a run. A site does not say which of its owners have which of its classes."""
+    """Return the voters of a run. A site does not say which of its owners have which of its classes.
+
+    One that names no class may have every class.
+    """
+    sites = list(sites)
+    every = sorted({name for site in sites for name in site.classes})
     return [
-        Voter(split.train, site.client_classes.get(name, site.classes), (site.recorded or {}).get(name), name)
+        Voter(split.weight, site.client_classes.get(name, site.classes or every), (site.recorded or {}).get(name), name)
         for site in sites
         for name, split in site.clients.items()
-        if split.train
+        if split.weight
     ]
 
 

@@ -348,10 +348,11 @@ class ProgressDisplay(LiveDisplay):
         data = self.experiment.model_dump()["data"]
         self.short_names = short_names(data, facts.clients, facts.held_out, facts.classes or ())
         splits = {client: Split.model_validate(split) for client, split in facts.clients.items()}
-        images = sum(split.images for split in splits.values())
+        known = {client: split for client, split in splits.items() if not split.uncounted}
+        images = f" with {counted(sum(split.images for split in known.values()), 'image')}" if known == splits else ""
         held_out = f"; held out: {', '.join(facts.held_out)}" if facts.held_out else ""
         self._tell(
-            f"{counted(len(facts.clients), 'owner')} with {counted(images, 'image')}, "
+            f"{counted(len(facts.clients), 'owner')}{images}, "
             f"{counted(len(facts.classes), 'class') if facts.classes else 'captions'}{held_out}"
         )
         for line in overview(facts.site_classes):
@@ -360,7 +361,7 @@ class ProgressDisplay(LiveDisplay):
             self._tell("simulated: some owners do not answer, so some updates are lost on purpose")
         effects = {} if self.experiment.evaluate.all_images else {"train": "no training images, not asked"}
         for part, effect in (effects | {"tested": "no test images, accuracy unknown"}).items():
-            if without := sorted(c for c, split in splits.items() if not getattr(split, part)):
+            if without := sorted(c for c, split in known.items() if not getattr(split, part)):
                 self._print(f"{effect}: {', '.join(without)}")
         for part, names in facts.unknown.items():
             self._print(f"simulate.{part} names unknown owners: {self._names(names)}")

@@ -223,11 +223,11 @@ class Result:
 
         client: its name; images: to train on; zero_shot, accuracy: before and after; asked, accepted, late, rejected,
         lost: what became of its updates; weight: the sum of their weights; adapter: its name, if the owners train
-        different ones.
+        different ones. A site that adds noise does not tell its images, which are then None.
         If the run has compared them: alone, personal: as the properties; gain: personal, or else accuracy, minus alone;
         margin: half the width of its interval, which allows for all owners and questions.
         """
-        images = {name: parts["train"] for name, parts in Evaluations(self._events).clients.items()}
+        images = {name: parts.get("train") for name, parts in Evaluations(self._events).clients.items()}
         accuracy, ledger = self.details.accuracy, self.details.ledger
         adapters = {name: {"adapter": adapter} for name, adapter in self.details.adapters.items()}
         gains = self.details.benefit.clients if self.details.benefit else {}

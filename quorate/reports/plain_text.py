@@ -193,11 +193,11 @@ def _figures(report: Report) -> Iterator[str]:
     yield f"{report.status}: version {report.version} in {report.seconds:.1f} s{virtual}"
     if report.reason:
         yield f"reason: {plain(report.reason)}"
+    encoded = f", {counted(report.encodes, 'image')} encoded" if report.encodes else ""  # sites may keep that back
     masks = f", from the key holder {size(report.bytes_key_holder)}" if report.bytes_key_holder else ""
     yield (
         f"up {size(report.bytes_up)}, down {size(report.bytes_down)}{masks}, wasted {percent(report.wasted_share)} "
-        f"of the asked updates, mean staleness {report.mean_staleness:.2f} versions, "
-        f"{counted(report.encodes, 'image')} encoded"
+        f"of the asked updates, mean staleness {report.mean_staleness:.2f} versions{encoded}"
     )
     yield from map(plain, notes(report))
     if set(report.trained_on) - {"cpu"}:

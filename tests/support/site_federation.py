@@ -76,7 +76,7 @@ class Federation:
         self.stream, self.state = FileStream(root / "state", self.clock), FileState(root / "state")
         self.received: dict[str | None, list[bytes]] = {"north": [], "south": [], None: []}
         sites = {
-            "north": site_in(root / "north", **(shared or {}), **keys_of_north),
+            "north": site_in(root / "north", **(shared or {}) | keys_of_north),
             "south": site_in(root / "south", "south", **(shared or {})),
             None: None,
         }

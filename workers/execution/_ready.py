@@ -40,7 +40,7 @@ class Ready:
             return label
         policy = site.data.policy if site else None
         allowed = listed_for_training(experiment.model_dump(mode="json"), policy, update.metrics)
-        return Label(**listed_fields(label, allowed))
+        return Label(**{"encodes": 0} | listed_fields(label, allowed))
 
 
 def result_of(client: str, label: Label, update: BlobRef, payload_bytes: int) -> ClientResult:

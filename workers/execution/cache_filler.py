@@ -55,7 +55,9 @@ def encode_before_joining(task: Task, owners: Owners, resources: Resources) -> N
     agreed = resources.read_setting(task.setting)
     backbone = resources.features(agreed.experiment.model.backbone).backbone
     is_late = agreed.fingerprint == backbone.fingerprint  # a run has none before version 0
-    if not is_late or unknown_names(owners.classes, agreed.classes or ()):
+    site = resources.site
+    named = site.data.classes or () if site and resources.adds_noise else owners.classes
+    if not is_late or unknown_names(named, agreed.classes or ()):
         return
     with contextlib.suppress(ConfigError, DataError):  # the rounds report it
         resources.setting(task.setting)  # it caches the class texts, which shows whether the cache works
@@ -92,6 +94,11 @@ class CacheFiller:
     def __init__(self) -> None:
         self._needs, self._left = list[Need](), list[Need]()
         self._position, self._rate, self._progress = 0, EncodingRate(), Progress(0)
+
+    @property
+    def is_done(self) -> bool:
+        """Whether nothing is left to encode."""
+        return not self._left
 
     def fill(self, features: Features, owners: Owners, deadline_s: float) -> int:
         """`meet` for the images of all owners with one backbone."""

@@ -255,7 +255,7 @@ class ClientTask(TaskInputs):
         """The owners whose images a client trains on: the client itself, or all owners for a method that pools."""
         own = self.owner(slot)
         if not self.method.traits.pools:
-            if not len(own.parts.train):
+            if not (len(own.parts.train) or self.resources.adds_noise):  # it then sends only the noise
                 raise DataError(f"{slot.client} has no image left to train on")
             return [own]
         if self.resources.site:
@@ -275,7 +275,8 @@ class ClientTask(TaskInputs):
                 update = replace(update, weight=1.0)
         elif experiment.is_protected:
             # The weight is not protected. So it may only be the number of images, which the run knows already.
-            is_weighted = experiment.has_running_sum and update.weight == len(ready.client.train)
+            is_exact_sum = experiment.has_running_sum and not experiment.privacy
+            is_weighted = is_exact_sum and update.weight == len(ready.client.train)
             update = replace(update, weight=update.weight if is_weighted else 1.0)
             share = self._share(ready, update.weight)
             if share and share.replaces:

@@ -10,7 +10,7 @@ from quorate.data.splitting.split_gaps import filled_folds, site_test
 from quorate.schemas.disclosure import FILLED_FOLDS
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.exposure import Digests
-from quorate.schemas.messages import Description, Task
+from quorate.schemas.messages import Description, Split, Task
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.splits import SplitChanges, SplitRecord
 from quorate.workers.execution.resources import Resources
@@ -26,6 +26,9 @@ def describe(
 ) -> Description:  # fmt: skip
     """Return the whole description, which a site's gate then reduces."""
     site = resources.site
+    fingerprint = resources.features(experiment.model.backbone).backbone.fingerprint
+    if site and resources.adds_noise:
+        return _of_site_file(site, owners, fingerprint)
     has_labels = experiment.objective == "multi_label"
     lists_classes = not site and experiment.aggregator.name != "mean"
     test = site_test(owners, experiment)
@@ -37,7 +40,7 @@ def describe(
         classes=owners.classes,
         skipped=len(owners.skipped),
         domains=shared_domains(owners, site.data if site else None),
-        fingerprint=resources.features(experiment.model.backbone).backbone.fingerprint,
+        fingerprint=fingerprint,
         split=record,
         split_changes=changes,
         client_classes=_classes_by_client(owners) if lists_classes else {},
@@ -54,6 +57,15 @@ def describe(
     return described
 
 
+def _of_site_file(site: Site, owners: Owners, fingerprint: str) -> Description:
+    """A description that does not depend on the images."""
+    clients, held_out = (dict.fromkeys(names, Split(uncounted=True)) for names in (owners.clients, owners.held_out))
+    return Description(
+        site=site.name, clients=clients, held_out=held_out, classes=site.data.classes or (), fingerprint=fingerprint,
+        same_members=site.data.policy.same_members,
+    )  # fmt: skip
+
+
 def _with_changes(described: Description, owners: Owners, site: Site) -> Description:
     """The description with the version of the site's images, and what has changed since the earlier ones."""
     secret = site_secret(site.data.private)
@@ -68,7 +80,7 @@ def with_trial_seeds(
     found: Description, experiment: Experiment, task: Task, enrolment: Enrolment | None
 ) -> Description:
     """Return the description with a trial seed for each client that trains, if the task names a key holder."""
-    clients = [name for name, split in found.clients.items() if split.train and task.protection]
+    clients = [name for name, split in found.clients.items() if split.weight and task.protection]
     return found.model_copy(update={"trial_seeds": tuple(trial_seed(experiment, task, c, enrolment) for c in clients)})
 
 

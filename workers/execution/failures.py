@@ -16,6 +16,7 @@ from quorate.compute import device
 from quorate.compute.gpu_errors import first_line, gpu_failure, is_gpu_error
 from quorate.infra import memory
 from quorate.schemas.causes import Cause, WorkerCause
+from quorate.schemas.disclosure import ENCODED
 from quorate.schemas.errors import (
     ApprovalPending,
     BlobError,
@@ -81,6 +82,8 @@ def public_message(error: Exception, site: Site | None = None) -> str:
     """The message about an error without secrets: no URLs and, from a site, no host, paths or data."""
     error = machine_fault(error) or error
     message = str(error) if isinstance(error, QuorateError) else f"{type(error).__name__}: {error}"
+    if site and isinstance(error, StillEncoding) and not ENCODED.is_allowed(site.data.policy):
+        return "still encoding images"
     if site:
         message = message.replace(f"the machine {socket.gethostname()} ", f"a machine of site {site.name} ")
     if site and not isinstance(error, Refused) and not _may_leave_site(error, message):

@@ -12,6 +12,7 @@ from quorate.infra import activity, logs
 from quorate.infra.queues.hang_watch import pulse
 from quorate.infra.state_store.state import StateStore
 from quorate.infra.state_store.stream import Author, StreamWriter
+from quorate.schemas.activity import Activity
 from quorate.schemas.errors import LedgerError, StoreError, StoreUnavailable
 from quorate.schemas.messages import Task, TaskReference
 
@@ -95,10 +96,12 @@ def beating(
     task: Task | TaskReference,
     stall: StallDetector,
     watch: Callable[[], None] = lambda: None,
+    *,
+    hides_progress: bool = False,
 ) -> Iterator[None]:
     """While the block runs and does not stall, tell the run and the log what it is busy with, and send pulses.
 
-    watch: called as often, in the same thread, also during a stall.
+    watch: called as often, in the same thread, also during a stall. hides_progress: only the log gets it.
     """
     began = logged_at = sent_at = time.monotonic()
 
@@ -114,6 +117,8 @@ def beating(
         valid_s = min(HEARTBEAT_S * max(1.0, (now - sent_at) / INTERVAL_S), LONGEST_HEARTBEAT_S)
         if stall.idle_s <= task.deadline_s:  # the tasks of the start have no other limit for a stall
             pulse(valid_s)
+        if busy and hides_progress:
+            busy = Activity(work=busy.work, active_s=max(0, int(now - began - stall.idle_s)))
         state.beat(task.run, task.attempt_id, valid_s, busy.model_dump_json() if busy else "")
         sent_at = now
 

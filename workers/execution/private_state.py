@@ -61,14 +61,15 @@ class PrivateFiles:
         try:
             os.utime(path)
             with open_regular(path) as file:
-                return unpack(blobs.verified(ref, file.read(ref.size + 1)))
+                data = file.read()
+            return unpack(blobs.verified(ref.model_copy(update={"size": len(data)}), data))
         except FileNotFoundError:
             raise BlobMissing(f"private state {ref.sha256[:12]} is missing") from None
         except OSError as e:
             raise StoreError(f"cannot read private state: {e.strerror}") from None
 
     def write(self, run: str, slot: ClientSlot, tensors: Tensors) -> BlobRef | None:
-        """See PrivateBlobs. The key is an opaque id. Raises StoreError."""
+        """See PrivateBlobs. The key is an opaque id, and the size stays here. Raises StoreError."""
         if not tensors:
             return None
         data = pack(tensors, {"salt": secrets.token_hex(16)})
@@ -80,14 +81,14 @@ class PrivateFiles:
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             write_whole(path, data)
             _delete_old_versions(path.parent)
-        return BlobRef(key=f"{OWN}{sha256}", sha256=sha256, size=len(data))
+        return BlobRef(key=f"{OWN}{sha256}", sha256=sha256, size=0)
 
     def find(self, run: str, client: str, sha256: str) -> Tensors:
         """The private state with this id; empty if it is not here. Raises BlobCorrupt, StoreError."""
         path = self._path(run, client, sha256)
         if not is_file(path):
             return {}
-        blob = BlobRef(key=f"{OWN}{sha256}", sha256=sha256, size=path.stat().st_size)
+        blob = BlobRef(key=f"{OWN}{sha256}", sha256=sha256, size=0)
         return self.read(run, ClientSlot(client=client, private=Ref(blob=blob)))
 
     def _path(self, run: str, client: str, sha256: str) -> Path:

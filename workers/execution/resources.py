@@ -96,7 +96,8 @@ class Resources:
 
     def __init__(self, cache: Path, site: Site | None = None, blobs: BlobClient | None = None) -> None:
         self.cache, self.site, self.blobs = cache, site, blobs or BlobClient()
-        self.allowed = (*site.data.plugins, *site.data.endpoints) if site else None
+        endpoints = site.data.endpoints if site and not self.adds_noise else ()  # they would get the images
+        self.allowed = (*site.data.plugins, *endpoints) if site else None
         self._features: dict[bytes, Features] = {}
         self._owners: dict[str, tuple[FileId, SplitRecord | None, Owners]] = {}
         self._latest: Owners | None = None
@@ -109,6 +110,11 @@ class Resources:
         self._encoded: WeakKeyDictionary[Owner, dict[str, torch.Tensor]] = WeakKeyDictionary()
         self._labels: WeakKeyDictionary[Owner, tuple[tuple[str, ...], Labels]] = WeakKeyDictionary()
         self._examples = ExampleCache()
+
+    @property
+    def adds_noise(self) -> bool:
+        """Whether this is a site at the level `noise`, where only the noisy numbers may depend on the images."""
+        return bool(self.site and self.site.data.policy.level == "noise")
 
     def read_setting(self, ref: Ref) -> SentSetting:
         """A task's setting as it was sent, perhaps before the run has agreed on it. Raises BlobError, ConfigError."""

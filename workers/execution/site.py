@@ -1,7 +1,8 @@
 """The site that a worker serves: its site.yaml, and a claim that keeps out workers with other data.
 
 Several workers may serve one site, on one machine or with copies of the same data. To compare their data they share a
-few digests. These are keyed with a secret of the site, so nobody else can test them against a file.
+few digests. These are keyed with a secret of the site, so nobody else can test them against a file. Above the
+level `none` even that says too much, so the workers compare these digests in the private folder that they share.
 """
 
 import contextlib
@@ -18,8 +19,8 @@ from pathlib import Path
 
 from quorate.data.label_matrix import recorded_labels
 from quorate.data.splitting.owners import Owners, read_owners
-from quorate.infra.disk.file_status import is_file
-from quorate.infra.disk.files import move_once, open_regular, read_whole, write_whole
+from quorate.infra.disk.file_status import is_file, matching
+from quorate.infra.disk.files import move_once, open_regular, read_whole, store_errors, write_whole
 from quorate.infra.formats.yaml_files import Document
 from quorate.infra.plugins import absolute_paths, load, names, plugin_class, typed_params
 from quorate.infra.state_store.state import StateStore, claim_name
@@ -34,6 +35,9 @@ from quorate.workers.governance.site_file import parse_site
 
 CLAIM_S, RENEW_S = 15.0, 5.0
 """How long a claim lasts after its last renewal, and how often a worker renews it."""
+
+CLAIMS = ".claims"
+"""In the private folder."""
 
 DIGESTS = 16
 """Digests of a site's data. Adding or deleting files changes some of them; other data changes all of them."""
@@ -182,26 +186,52 @@ def site_secret(private: Path) -> bytes:
 
 
 @contextlib.contextmanager
-def claimed(state: StateStore, site: str, data: Data, secret: bytes = b"") -> Iterator[None]:
-    """Claim a site while the block runs. Raises ConfigError if another worker serves it with other data."""
+def claimed(
+    state: StateStore, site: str, data: Data, secret: bytes = b"", private: Path | None = None
+) -> Iterator[None]:
+    """Claim a site while the block runs. Raises ConfigError if another worker serves it with other data.
+
+    private: the folder that gets the digests and the number of files in place of the state store. Raises StoreError.
+    """
     key, own = claim_name(site), Claim.of(data, secret)
-    _acquire(state, key, own, site)
+    told = _kept_in(private, own) if private else str(own)
+    _acquire(state, told, own, site, private)
     try:
-        with repeating(lambda: state.acquire(key, str(own), CLAIM_S), RENEW_S):
+        with repeating(lambda: state.acquire(key, told, CLAIM_S), RENEW_S):
             yield
     finally:
         with contextlib.suppress(StoreError):
-            state.release(key, str(own))
+            state.release(key, told)
 
 
-def _acquire(state: StateStore, key: str, own: Claim, site: str) -> None:
+def _kept_in(private: Path, claim: Claim) -> str:
+    """Write a claim for the site's other workers. Returns its part that does not depend on the files."""
+    with store_errors("the claim of this worker"):
+        (private / CLAIMS).mkdir(parents=True, exist_ok=True, mode=0o700)
+        write_whole(private / CLAIMS / claim.config, str(claim).encode())
+    return f"{claim.host} {claim.config}"
+
+
+def _claim_of(told: str, private: Path | None) -> Claim | None:
+    """The whole claim of another worker; None if it is not in this private folder."""
+    if private is None:
+        return Claim.parse(told)
+    claims = (Claim.parse(file.read_text()) for file in matching(private / CLAIMS, "[!.]*"))
+    return next((claim for claim in claims if told == f"{claim.host} {claim.config}"), None)
+
+
+def _acquire(state: StateStore, told: str, own: Claim, site: str, private: Path | None) -> None:
+    key = claim_name(site)
     until = time.monotonic() + CLAIM_S + 1  # the claim of a worker that has died expires before that
-    while not state.acquire(key, str(own), CLAIM_S):
+    while not state.acquire(key, told, CLAIM_S):
         owner = state.owner(key)
-        other = Claim.parse(owner[0]) if owner else own
-        if owner and own.same_data(other):
+        other = _claim_of(owner[0], private) if owner else own
+        if owner and other and own.same_data(other):
             return
         if time.monotonic() > until:
+            if other is None:
+                hint = "give all workers of a site the same folder `private`, which has its budget and its ledger"
+                raise ConfigError(f"a worker with another private folder already serves site {site}", hint=hint)
             raise ConfigError(
                 f"{other.host} already serves site {site} with other data",
                 hint="give each site its own name; if the data are the same, restart the other worker first",

@@ -36,6 +36,7 @@ from quorate.learning.setting import Setting
 from quorate.learning.training import one_thread
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import canonical
+from quorate.schemas.disclosure import ENCODED
 from quorate.schemas.errors import (
     ApprovalPending,
     BlobError,
@@ -91,7 +92,7 @@ class TaskOutput:
     """What a task produced, for each client and as a whole.
 
     encodes: images encoded besides those of the clients. device: where it trained, evaluated or merged.
-    image_variant: that of the backbone whose features the clients used.
+    image_variant: that of the backbone whose features the clients used. encodes_on: as in `Manifest`.
     """
 
     results: tuple[ClientResult, ...] = ()
@@ -99,6 +100,7 @@ class TaskOutput:
     encodes: int = 0
     device: torch.device = device.CPU
     image_variant: str = ""
+    encodes_on: bool = False
 
     @property
     def device_name(self) -> str:
@@ -197,7 +199,7 @@ class Worker:
             self.on_hung_gpu(reason)
 
     def _answer(self, task: Task | TaskReference, started: float) -> None:
-        heartbeats = beating(self.state, task, self._stall, self._watch)
+        heartbeats = beating(self.state, task, self._stall, self._watch, hides_progress=self._resources.adds_noise)
         with structlog.contextvars.bound_contextvars(**logs.facts(task)), heartbeats:
             with queries_announced_to(self._gate.query if self._gate else None):
                 author, body = self._attempt(task, started)
@@ -259,6 +261,7 @@ class Worker:
         manifest = Manifest(
             run=task.run, task_id=task.task_id, attempt=task.attempt, worker=self.name, results=output.results,
             outputs=output.outputs, encodes=early_encodes + encodes, seconds=seconds, device=output.device_name,
+            encodes_on=output.encodes_on,
         )  # fmt: skip
         body = to_loop(self._allowed(manifest))
         sent = self._gate.summary(body) if self._gate else {}
@@ -421,7 +424,8 @@ class Worker:
         if self.site:  # the run has waited while the listing advanced
             self._blobs.start_task(task.deadline_s, task.deadline_key)
         if self._gate:
-            training = [name for name, owner in owners.clients.items() if len(owner.parts.train)]
+            always = self._resources.adds_noise
+            training = [name for name, owner in owners.clients.items() if always or len(owner.parts.train)]
             self._gate.admit_owners((owners.clients | owners.held_out).values(), training)
             check_capacity(experiment, owners, self._resources)
         with self._encoding_in_time(task):
@@ -448,13 +452,15 @@ class Worker:
     def _encode(self, task: Task, setting: Setting, method: Method) -> TaskOutput:
         """Put some more features into the cache. When all are there, load the towers that the method trains with."""
         encodes = self._filler.meet(needs_of(task, method, self._resources), task.deadline_s)
+        is_told = self.site is None or ENCODED.is_allowed(self.site.data.policy)
+        goes_on = bool(encodes) and (is_told or not self._filler.is_done)  # or it would show that an image is new
         uses_towers = not method.traits.cached or method.learns_words
-        if not encodes and uses_towers and not method.traits.mixed:  # `init` would build other sites' backbones too
+        if not goes_on and uses_towers and not method.traits.mixed:  # `init` would build other sites' backbones too
             method.init(setting)
-        if not encodes and self.site and setting.experiment.secure_aggregation and self._ready_for != task.run:
+        if not goes_on and self.site and setting.experiment.secure_aggregation and self._ready_for != task.run:
             self._ready_for, hint = task.run, own_model_hint(self.site.data)
             log.info("this site is ready, and the masked run begins when all sites have encoded", hint=hint)
-        return TaskOutput(encodes=encodes)
+        return TaskOutput(encodes=encodes, encodes_on=goes_on and not is_told)
 
     def _training_upload(self, state: State, setting: Setting, method: Method) -> FutureUpload | None:
         """What each training task of the pool will upload; None for sites, whose connections differ."""

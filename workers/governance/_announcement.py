@@ -31,8 +31,9 @@ def announce_classes(
 ) -> None:
     """Send the names, and whether an image has several or captions; or else an empty list, which withdraws them.
 
-    Raises LedgerError.
+    classes: those of the data. At the level `noise`, those of site.yaml take their place. Raises LedgerError.
     """
+    classes = site.classes or () if site.policy.level == "noise" else classes
     names = tuple(classes) if is_announcing(site.policy) else ()
     sent = NAMES.dump_json(names)
     several = {"objective": objective} if is_announcing(site.policy) and objective != "single_label" else {}

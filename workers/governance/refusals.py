@@ -156,12 +156,12 @@ def of_unit(policy: Policy, privacy: Privacy, *, has_patients: bool) -> Iterator
 def of_counts(
     policy: Policy, owners: Iterable["Owner"], *, masked: bool, counts_absent: bool = False
 ) -> Iterator[Refused]:
-    """Numbers of images that a run needs exactly, so the site can neither round nor withhold them.
+    """Numbers of images that a run needs exactly, so the site can neither round nor withhold them. None at `noise`.
 
     counts_absent: an update also shows how many images lack each label, and so for how many it is unknown.
     """
     rule = f"this site reports no count below {policy.min_count}"
-    for owner in owners if policy.min_count > 1 else ():
+    for owner in owners if policy.min_count > 1 and policy.level != "noise" else ():
         parts = {"training": owner.parts.train, "validation": owner.parts.val, "test": owner.parts.test}
         for name, part in parts.items():
             if policy.is_too_few(len(part)):

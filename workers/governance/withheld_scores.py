@@ -32,6 +32,8 @@ def allowed_message(
 ) -> Message:
     """The message as it may leave. is_training: it is about a task of that kind. of_method: its updates' metrics."""
     allowed = listed(row.fields for row in disclosure.disclosures(experiment, policy))
+    if policy.level == "noise":
+        return listed_part(message if is_training else _with_noisy_counts_only(message), allowed)
     if isinstance(message, Description):
         return listed_part(message.model_copy(update=_warned_counts(message, policy)), allowed)
     if isinstance(message, TaskFailure):
@@ -43,6 +45,14 @@ def allowed_message(
     return listed_part(
         message.model_copy(update={"results": results, "encodes": message.encodes - unreported}), allowed
     )
+
+
+def _with_noisy_counts_only(message: Message) -> Message:
+    """Not even the id of a personal model leaves, because the images decide whether there is one."""
+    if not isinstance(message, Manifest):
+        return message
+    results = tuple(ClientResult(client=own.client, noisy_counts=own.noisy_counts) for own in message.results)
+    return message.model_copy(update={"results": results})
 
 
 def allowed_part(result: ClientResult, policy: Policy, experiment: ExperimentJson = MOST_REVEALING) -> ClientResult:

@@ -29,7 +29,7 @@ from quorate.schemas.scores._paired import Asked, Paired
 from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.workers.execution._ready import finite
-from quorate.workers.execution.failures import failure_code, public_message, redact_urls
+from quorate.workers.execution.failures import failure_code, is_timeout, public_message, redact_urls
 from quorate.workers.execution.task_inputs import TaskInputs
 from quorate.workers.scoring import threshold_tests
 from quorate.workers.scoring._certifying import choosing_places
@@ -70,7 +70,12 @@ class Evaluator:
                 if failure_code(e) != "client":  # caused by this machine, not by the image
                     raise
                 results[slot.client] = self._unreadable(slot, e)
-        self._add_joint_scores(evaluated, results)
+        try:
+            self._add_joint_scores(evaluated, results)
+        except Exception as e:
+            if not self.inputs.resources.adds_noise or is_timeout(e) or failure_code(e) != "client":
+                raise
+            log.error("this site's own scores and models are incomplete", error=f"{type(e).__name__}: {e}")
         return list(results.values())
 
     @property
@@ -159,7 +164,7 @@ class Evaluator:
         if self._may_be_last and isinstance(questions, CaptionQuestions):
             questions.pool()
         if self._may_be_last and (spec.alone or spec.personal):
-            if any(len(found.train) for found in clients.values()):
+            if self.inputs.resources.adds_noise or any(len(found.train) for found in clients.values()):
                 self.on_scores(list(results.values()))
             questions.ask(MOST_COMPARED)
         questions.lend()

@@ -31,7 +31,7 @@ class Roster:
         cls, descriptions: Iterable[Description], assignment: Mapping[str, str], groups: Collection[str]
     ) -> "Roster":
         """The clients as described and assigned. Unassigned ones are in `all`, or in the first group by name."""
-        clients = {client: (d.site, split.train) for d in descriptions for client, split in d.clients.items()}
+        clients = {client: (d.site, split.weight) for d in descriptions for client, split in d.clients.items()}
         roster = cls({client: home(client, assignment, groups) for client in clients})
         for client, (site, images) in sorted(clients.items()):
             if images:

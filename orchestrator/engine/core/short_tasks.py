@@ -59,7 +59,7 @@ def pace_after(state: RunState, timed: Timed) -> Pace | None:
     return Pace(
         steps_s=training_s / portion.share,
         other_s=timed.seconds - training_s,
-        weight=sum(site.clients[client].train for site in state.descriptions if client in site.clients),
+        weight=sum(site.clients[client].weight for site in state.descriptions if client in site.clients),
         position=round(before.position + portion.share, 2),
         earlier_s=before.whole_s or None,  # see `Pace.usual_s`
     )

@@ -173,7 +173,7 @@ def active_clients(state: RunState, descriptions: Iterable[Description]) -> int:
     """Return how many clients have images to train on; in a run that only scores a model, images to test on."""
     only_scores = state.rules.experiment.evaluate.all_images
     splits = (split for description in descriptions for split in description.clients.values())
-    return sum((split.test if only_scores else split.train) > 0 for split in splits)
+    return sum(split.uncounted or (split.test if only_scores else split.train) > 0 for split in splits)
 
 
 def _present(state: RunState, descriptions: Iterable[Description], absent: Collection[str]) -> list[Description]:
@@ -211,7 +211,7 @@ def _knows_classes(state: RunState, descriptions: Collection[Description]) -> bo
     experiment = state.rules.experiment
     if experiment.model.classes is not None or not FEWEST_CLASSES[experiment.objective]:
         return True
-    return len(descriptions) > 1 and not _differ_in_classes(descriptions)
+    return sum(bool(own.classes) for own in descriptions) > 1 and not _differ_in_classes(descriptions)
 
 
 def _awaits_classes(state: RunState, descriptions: Collection[Description]) -> bool:
@@ -224,7 +224,7 @@ def _awaits_classes(state: RunState, descriptions: Collection[Description]) -> b
 
 
 def _differ_in_classes(descriptions: Iterable[Description]) -> bool:
-    return len({classes_of([description]) for description in descriptions}) > 1
+    return len({classes_of([description]) for description in descriptions if description.classes}) > 1
 
 
 def _awaits_approval(state: RunState) -> bool:

@@ -394,6 +394,10 @@ class RunState:
         return self.ledger.participations(client) - before
 
 
+ASSUMED_IMAGES = 100_000
+
+
 def images_in(description: Description) -> int:
-    """Return the number of all images of a site."""
-    return sum(split.images for split in (description.clients | description.held_out).values())
+    """Return for how many images a site is given time: all that it has, or ASSUMED_IMAGES if it does not tell."""
+    splits = (description.clients | description.held_out).values()
+    return ASSUMED_IMAGES if any(split.uncounted for split in splits) else sum(split.images for split in splits)

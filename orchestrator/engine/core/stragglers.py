@@ -234,7 +234,8 @@ def _is_dominant(state: RunState, task: OpenTask) -> bool:
     images = state.images_of(task)
     if state.spec.working_s(images) <= state.spec.slow_task_s and not state.spec.task_s:
         return False
-    return 2 * images > sum(split.images for site in state.descriptions for split in site.clients.values())
+    splits = [split for site in state.descriptions for split in site.clients.values()]
+    return not any(split.uncounted for split in splits) and 2 * images > sum(split.images for split in splits)
 
 
 def _lacking_updates(state: RunState, client: str) -> int:

@@ -74,7 +74,7 @@ class Batches:
         self._answers |= answers
         for site in self.ended(awaited):
             batch = [self._answers.pop(name, None) for name in self.asked.pop(site)]
-            encoded = sum(answer.encodes for answer in batch if isinstance(answer, Manifest))
+            encoded = sum(_encoded(answer) for answer in batch if isinstance(answer, Manifest))
             self.allowance[site] -= encoded
             if not encoded or self.allowance[site] <= 0:
                 del self.allowance[site]
@@ -109,6 +109,11 @@ def encode(context: Context, setting: BlobRef, began: float) -> Generator[StageB
         awaited = dict(state.open) if start_of(state).outlook.is_over else {}  # otherwise their time is up
         batches.take(start_of(state).answers, awaited)
     return set(filter(None, batches.unready)) if _may_defer(state, batches) else set()
+
+
+def _encoded(answer: Manifest) -> int:
+    """What an answer takes of its site's allowance."""
+    return IMAGES_PER_TASK if answer.encodes_on else answer.encodes
 
 
 def _may_defer(state: RunState, batches: Batches) -> bool:

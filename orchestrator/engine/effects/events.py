@@ -28,7 +28,7 @@ def site_warnings(plan: Plan, description: Description) -> Iterator[str]:
     """What the description of a site, or of the pool, means for test images and for the privacy budget."""
     yield from split_warnings(description.split_changes, description.site)
     budget = plan.privacy_budget
-    clients = sum(split.train > 0 for split in description.clients.values())
+    clients = sum(split.weight > 0 for split in description.clients.values())
     if budget and description.site and clients > 1:
         whole = group_epsilon(budget.spent(budget.participations, budget.spec.clip), clients)
         yield (
@@ -43,6 +43,12 @@ def _tests(descriptions: Iterable[Description]) -> dict[str, dict[str, Any]]:
     return {"tests": {site: test.model_dump(mode="json", exclude_defaults=True) for site, test in tests.items()}}
 
 
+def _names_classes(description: Description) -> bool:
+    """A site that adds noise and has no list names none, though it has some."""
+    is_silent = not description.classes and any(split.uncounted for split in description.clients.values())
+    return bool(description.site) and not is_silent
+
+
 def described_facts(
     plan: Plan,
     setting: Setting,
@@ -52,7 +58,7 @@ def described_facts(
 ) -> dict[str, Any]:
     """What the event `described` says. missing: the tasks of the sites that have not answered."""
     clients = {c: s.model_dump() for d in descriptions for c, s in d.clients.items()}
-    classes = {description.site: description.classes for description in descriptions if description.site}
+    classes = {description.site: description.classes for description in descriptions if _names_classes(description)}
     return {
         "clients": clients,
         "held_out": sorted({h for d in descriptions for h in d.held_out}),
@@ -74,7 +80,7 @@ def first_warnings(plan: Plan, descriptions: Collection[Description]) -> Iterato
     """What the descriptions at the start of a run give reason to warn of."""
     for description in descriptions:
         yield from site_warnings(plan, description)
-    classes = {description.site: description.classes for description in descriptions if description.site}
+    classes = {description.site: description.classes for description in descriptions if _names_classes(description)}
     are_labels = plan.experiment.objective == "multi_label"
     yield from lone_class_warnings(classes, plan.experiment.model.classes, are_labels=are_labels)
     yield from vote_rules.warnings(plan, vote_rules.of_descriptions(descriptions))

@@ -23,6 +23,8 @@ def checked_estimate(plan: Plan, state: State, descriptions: Iterable[Descriptio
     if not (plan.experiment.sites and (works_on_features(plan.method) or plan.method.traits.probes)):
         return ""
     machines = [list((site.clients | site.held_out).values()) for site in descriptions]
+    if any(split.uncounted for machine in machines for split in machine):
+        return ""
     try:
         return estimate(plan, shapes, tower_at_sites(plan, state), machines).line(plan)
     except Exception:  # a plugin's codec may not take the made-up update, and must run without an estimate

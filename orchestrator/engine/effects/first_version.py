@@ -96,6 +96,9 @@ def _common_classes(context: Context, descriptions: tuple[Description, ...]) -> 
     offered = starting_model.classes_of(experiment, classes_of(descriptions), renamed) if least else ()
     left_out = label_rules.left_out(experiment, descriptions, offered)
     classes = tuple(name for name in offered if name not in unknown_names(left_out, [*known, *renamed.values()]))
+    if least and not classes and experiment.sites:
+        hint = "list them as `classes` in a site's site.yaml, or as model.classes in the experiment"
+        raise RunFailed("no site has named its classes", hint=hint)
     if len(classes) < least:
         holders = "sites" if experiment.sites else "data"
         raise RunFailed(f"the {holders} have {len(classes)} class, at least {least} are needed")

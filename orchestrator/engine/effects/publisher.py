@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from quorate.infra.object_store.blobs import BlobStore, key_warning, readable, upload_target
 from quorate.infra.object_store.presigned import has_token
 from quorate.infra.queues.bus import LARGEST, Bus
+from quorate.orchestrator.engine.core.state import images_in
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import discard
 from quorate.orchestrator.storage.commits import put_once
@@ -75,7 +76,7 @@ class Publisher:
 
     def warn_of_keys(self, journal: Journal, version: int, sites: Iterable[Description] = ()) -> None:
         """Record a warning if the keys of the store may end before the run, or before the longest task of the sites."""
-        images = max((sum(split.images for split in (d.clients | d.held_out).values()) for d in sites), default=None)
+        images = max(map(images_in, sites), default=None)
         task_s = 0.0 if images is None else self._deadline_s(images, is_at_site=bool(self.experiment.sites))
         if reason := key_warning(self.blobs, task_s):
             journal.record("warned", self.bus.clock.now(), version, reason=reason)

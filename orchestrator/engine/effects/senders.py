@@ -1,6 +1,7 @@
 """With keys, an answer counts only for a task of the site that has signed it, and with that site's weight."""
 
 from collections.abc import Iterable
+from math import inf
 
 from quorate.infra.state_store.stream import Entry, SignedEntry
 from quorate.orchestrator.engine.core.state import RunState
@@ -24,9 +25,13 @@ def why_foreign(entry: Entry, answer: object, state: RunState, descriptions: Ite
 
 
 def with_own_weights(entry: Entry, manifest: Manifest, descriptions: Iterable[Description]) -> Manifest:
-    """The manifest of a site with keys, in which no client weighs more than the training images that it joined with."""
+    """The manifest of a site with keys, in which no client weighs more than the training images that it joined with.
+
+    One that has not told them sends a noisy count.
+    """
     if not isinstance(entry, SignedEntry) or entry.site is None:
         return manifest
-    images = {client: split.train for d in descriptions if d.site == entry.site for client, split in d.clients.items()}
+    splits = (pair for d in descriptions if d.site == entry.site for pair in d.clients.items())
+    images = {client: inf if split.uncounted else split.train for client, split in splits}
     results = (r.model_copy(update={"weight": min(r.weight, float(images.get(r.client, 0)))}) for r in manifest.results)
     return manifest.model_copy(update={"results": tuple(results)})

@@ -68,7 +68,7 @@ class Versions:
     def introduce_clients(self) -> None:
         """Tell the selector and the aggregator who trains, and with how many images."""
         splits = (pair for site in self.state.descriptions for pair in site.clients.items())
-        sizes = {client: split.train for client, split in splits if split.train}
+        sizes = {client: split.weight for client, split in splits if split.weight}
         self.plan.selector.meet(sizes)
         self.plan.aggregator.meet(sizes)
 

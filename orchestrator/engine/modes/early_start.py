@@ -37,7 +37,7 @@ class EarlyStart(Mode):
         start = start_of(state)
         ready = [description for description in state.descriptions if description.site not in encoding]
         late = [description for description in state.descriptions if description.site in encoding]
-        owners = sum(split.train > 0 for description in ready for split in description.clients.values())
+        owners = sum(split.weight > 0 for description in ready for split in description.clients.values())
         has_quorum = owners >= max(state.spec.floor, state.rules.least, state.spec.quorum - len(start.absent))
         if None in encoding or not has_quorum or state.rules.policy.why_start_waits or start.agreed is None:
             return False

@@ -37,6 +37,7 @@ _COLUMNS = 100
 def charts(data: PageData) -> dict[str, str]:
     """Every plot that has something to show, by name, as an `<svg>` element."""
     clients, rounds = len(data.clients), bool(data.timeline.rounds)
+    has_shares = any(c.weight and c.data is not None for c in data.clients)
     is_timed, has_loss = data.seconds > 0, bool(data.loss.versions)  # without simulated latency no time passes
     rows_in = 1.3 + 0.2 * clients  # the height of a plot with a row per client
     named, across = 0 < clients <= NAMED, WHOLE if len(data.timeline.rounds) > _COLUMNS else HALF
@@ -50,7 +51,7 @@ def charts(data: PageData) -> dict[str, str]:
         "owners": (rounds and named, _outcomes, across, rows_in + 0.2),
         "staleness": (any(data.lags), _staleness, HALF, 2.5),
         "bytes": (any(data.bytes_down), _bytes, HALF, 2.5),
-        "shares": (any(c.weight for c in data.clients), _shares, HALF, rows_in if clients <= NAMED else 3.0),
+        "shares": (has_shares, _shares, HALF, rows_in if clients <= NAMED else 3.0),
     }
     return {
         name: svg(name, partial(draw, data=data), width, height)

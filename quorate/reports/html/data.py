@@ -51,7 +51,7 @@ class Client:
     name: str
     domain: str
     group: str
-    images: int
+    images: int | None
     data: float | None
     weight: float | None
     share: LedgerEntry
@@ -203,9 +203,10 @@ def _clients(
     events: Sequence[Event], totals: Totals, accuracy: Accuracies, version: int, measure: Measure
 ) -> Iterator[Client]:
     ledger, evaluations = summary.ledger(events, totals), totals.evaluations
-    images = {client: split.get("train", 0) for client, split in evaluations.clients.items()}
+    images = {client: split.get("train") for client, split in evaluations.clients.items()}
     weights = totals.weights_anew or {client: entry.weight for client, entry in ledger.items()}
-    all_images, all_weight = sum(images.values()), sum(weights.values())
+    all_images = 0 if None in images.values() else sum(filter(None, images.values()))
+    all_weight = sum(weights.values())
     groups = {event.client: facts.group for event, facts in of_type(events, AskedEvent)}
     without = Counter(client for _, facts in of_type(events, ClosedEvent) for client in facts.without)
     for name in sorted(evaluations.clients):
@@ -215,7 +216,7 @@ def _clients(
             domain=", ".join(evaluations.domains.get(name, ())),
             group=totals.adapters.get(name) or (groups.get(name, "") if set(groups.values()) != {ALL} else ""),
             images=images[name],
-            data=images[name] / all_images if all_images else None,
+            data=(images[name] or 0) / all_images if all_images else None,
             weight=weights.get(name, 0.0) / all_weight if all_weight else None,
             share=share,
             without=without[name],

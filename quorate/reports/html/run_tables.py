@@ -44,7 +44,7 @@ def ledger(data: PageData, most: int) -> Table:
     def row(c: Client) -> list[str]:
         counts = (*(getattr(c.share, name) for name in UPDATE_COUNTS), c.without)
         names = [c.name, *(getattr(c, field) for field in kinds)]
-        shares = [f"{c.images:,}", share(c.data), share(c.weight)]
+        shares = ["–" if c.images is None else f"{c.images:,}", share(c.data), share(c.weight)]
         return [*names, *shares, *map(str, counts), percent(c.zero_shot), percent(c.final)]
 
     shown = sorted(data.clients, key=lambda c: (-abs((c.weight or 0) - (c.data or 0)), c.name))[:most]

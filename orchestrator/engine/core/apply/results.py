@@ -45,7 +45,8 @@ def _note_answer(state: RunState, task: OpenTask, manifest: Manifest, at: float)
 def _may_encode_more(state: RunState, task: OpenTask, manifest: Manifest) -> bool:
     """Whether one process of a site has encoded some images, while another works on its invitation."""
     begun = (invitation for invitation in stragglers.joining_tasks(state) if invitation.started_at is not None)
-    return bool(manifest.encodes) and task.task_id in state.open and any(other.site == task.site for other in begun)
+    has_encoded = bool(manifest.encodes) or manifest.encodes_on
+    return has_encoded and task.task_id in state.open and any(other.site == task.site for other in begun)
 
 
 def fail(state: RunState, failed: facts.Failed) -> Iterator[JournalEntry]:
