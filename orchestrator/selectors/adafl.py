@@ -106,7 +106,7 @@ class AdaFL(Selector):
     def observe(self, updates: Mapping[str, Tensors], step: Tensors) -> None:
         """Update the scores. updates: float32 deltas by client. step: what the model has moved."""
         self.merges += 1
-        away = {c: norm({k: u[k] - step[k] for k in u}) for c, u in updates.items() if c in self.scores}
+        away = {c: norm({k: u[k] - step[k] for k in u if k in step}) for c, u in updates.items() if c in self.scores}
         total, alpha, preserves = sum(away.values()), self.params.alpha, self.params.mass == "preserve"
         mass = sum(self.scores[c] for c in away) if preserves else 1.0
         for client, distance in away.items() if total else ():

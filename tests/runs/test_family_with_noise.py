@@ -1,0 +1,77 @@
+"""FedCLIP's family learns at sites that have the default level, and the sites pay no more than the run's epsilon."""
+
+from pathlib import Path
+from statistics import fmean
+
+import pytest
+
+from quorate.schemas.errors import Conflicts
+from quorate.workers.governance.kept_results import KeptResults
+from quorate.workers.governance.ledger import Ledger
+from tests.support.site_federation import DOMAINS, Federation, ledger_of
+from tests.support.toys import COLOURS, paint
+
+NAMES = dict(zip(COLOURS, ("two", "three", "one"), strict=True))
+"""The toy backbone knows nothing of these classes."""
+
+FAMILY = {
+    **{
+        name: {"method": {"name": name}}
+        for name in ("fedclip", "tripleplay", "licfl", "fedlalr", "fedins", "user_centric")
+    },
+    **{name: {"method": {"name": name}, "public": True} for name in ("perada", "feddf", "fedmd")},
+    "pfedmac": {"method": {"name": "pfedmac", "params": {"outer_steps": 2, "inner_steps": 2}}},
+    "cvlc": {"method": {"name": "fedavg"}, "codec": {"name": "cvlc"}},
+    "adafl": {
+        "method": {"name": "fedavg"},
+        "selector": {"name": "adafl", "params": {"start": 0.5, "end": 1, "over": 8}},
+    },
+}
+
+
+def federation(root: Path) -> Federation:
+    for site, domain in DOMAINS.items():
+        images = paint(root / site / "images", domains=(domain,), per_class=60) / domain
+        for colour, name in NAMES.items():
+            (images / colour).rename(images / name)
+    return Federation(root, {"policy": {"protection": "noise"}, "classes": list(NAMES.values())})
+
+
+def accuracy_at(site: Path, version: int) -> float:
+    kept = KeptResults(site / "private").read("r", version).values()
+    return fmean(result.metrics["accuracy"] for one in kept for result in one.results)
+
+
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=() if name == "fedclip" else pytest.mark.slow) for name in FAMILY]
+)
+def test_a_method_learns_at_default_sites(name: str, tmp_path: Path) -> None:
+    keys = dict(FAMILY[name])
+    if "public" in keys:
+        keys["public"] = {"name": "folder", "params": {"root": str(paint(tmp_path / "public"))}}
+    rounds = {"versions": 8, "floor": 1}
+    report = federation(tmp_path).run(privacy={"epsilon": 8}, rounds=rounds, **keys).report
+    assert report.status == "finished"
+    assert 0 < report.privacy.epsilon <= 8
+    sites = [tmp_path / site for site in DOMAINS]
+    for site in sites:
+        assert all(record.noise_multiplier for record in ledger_of(site) if record.what == "update")
+        assert 0 < Ledger(site / "private").spending().exact(1e-5) <= 8
+    before, after = (fmean(accuracy_at(site, version) for site in sites) for version in (0, report.version))
+    assert before < 0.6
+    assert after > 0.85
+
+
+@pytest.mark.parametrize(
+    ("method", "cause"),
+    [
+        ({"name": "zoopfl"}, "embedding"),
+        ({"name": "licfl", "params": {"rule": "adaptive", "selection": "loss"}}, "losses"),
+        ({"name": "pfedmac", "params": {"edge_rounds": 2}}, "edge_rounds"),
+        ({"name": "fedins", "params": {"inside": True}}, "tower"),
+        ({"name": "ridge"}, "exact statistics"),
+    ],
+)
+def test_a_method_that_needs_a_lower_level_says_why(method: dict, cause: str, tmp_path: Path) -> None:
+    with pytest.raises(Conflicts, match=cause):
+        Federation(tmp_path).run(method=method, privacy={"epsilon": 8})
