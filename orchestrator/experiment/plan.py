@@ -42,12 +42,6 @@ class Plan:
     transforms: tuple[Transform, ...]
     members: frozenset[str] = frozenset()
 
-    least_for_folds = 0
-
-    def against_folds(self, *_: object) -> str:
-        """Return nothing. It goes with its last caller."""
-        return ""
-
     def without_folds(self) -> Self:
         """Return the plan in which all owners keep the plain split."""
         return replace(self, experiment=self.experiment.with_all_labels(False))

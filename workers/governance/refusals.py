@@ -16,7 +16,6 @@ from quorate.learning.privacy.accounting import cost_of
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import Experiment, SiteData
-from quorate.schemas.exposure import Notice
 from quorate.schemas.messages import Task
 from quorate.schemas.objective import ABSENT, UNKNOWN
 from quorate.schemas.policy import RUN_EPSILON, Policy
@@ -53,8 +52,6 @@ def of_task(site: SiteData, task: Task, experiment: Experiment) -> Iterator[Refu
     yield from of_experiment(SiteTerms.of(site), experiment)
     if site.key_holder and experiment.secure_aggregation:
         yield from _of_key_holder(site.key_holder, task)
-    if site.policy.same_members and task.kind == "train":
-        yield from _of_members(task.notice or Notice(), experiment)
 
 
 def of_experiment(terms: SiteTerms, experiment: Experiment) -> Iterator[Refused]:
@@ -191,15 +188,6 @@ def _of_key_holder(enrolment: Enrolment, task: Task) -> Iterator[Refused]:
     key = task.protection.public_key if task.protection else ""
     if (task.protection or task.kind == "train") and key != enrolment.public_key:
         yield Refused("this site is enrolled with another key holder", hint=ENROL_AGAIN)
-
-
-def _of_members(notice: Notice, experiment: Experiment) -> Iterator[Refused]:
-    """The floor is sealed with each seed as its threshold. So the key holder unmasks no sum that lacks a member."""
-    if not 0 < notice.members <= experiment.rounds.floor:
-        hint = "start a new run while it is online"
-        yield Refused("this site demands the same members in every sum", hint=hint)
-    for exposure in notice.foreseen:
-        yield Refused(f"this site has policy.same_members, but {exposure}", hint="change that, or ask its owner")
 
 
 def _of_privacy(terms: SiteTerms, experiment: Experiment) -> Iterator[Refused]:

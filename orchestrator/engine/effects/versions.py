@@ -16,7 +16,7 @@ from quorate.orchestrator.engine.effects.aggregation import Aggregation
 from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.engine.effects.increments import needs_64_bits, warn_of_unheard
 from quorate.orchestrator.engine.effects.protected_rounds import ProtectedRounds
-from quorate.orchestrator.storage import keys, sum_members
+from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import temporary
 from quorate.orchestrator.storage.commits import KEEP_EVERY
 from quorate.schemas.base import canonical
@@ -43,7 +43,6 @@ class Versions:
         self.admission = admission
         self.aggregation = aggregation
         self.protected = protected
-        self.sums = sum_members
         self.last_setting: BlobRef | None = None
 
     def load(self, commit: Commit, *, invites_again: bool = False) -> Iterator[Fact]:
@@ -56,7 +55,7 @@ class Versions:
 
     def _deleted_behaviour(self, commit: Commit) -> str:
         """What a stored run would need for its next version, and we no longer have; else empty."""
-        if not self.plan.experiment.secure_aggregation:
+        if not self.plan.experiment.is_protected:
             return ""
         model = self.context.model
         setting = Setting.model_validate_json(self.commits.blobs.get(commit.setting))

@@ -1,8 +1,0 @@
-"""Does nothing any longer. It goes with its last caller."""
-
-
-def keep(*_: object) -> None:
-    """Do nothing."""
-
-
-note = keep
