@@ -12,7 +12,6 @@ from typing import Any, TypeVar
 
 from pydantic import BaseModel
 
-from quorate.schemas.exposure import shows_exact_sums
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy
 from quorate.schemas.presets import has_narrow_preset
@@ -233,16 +232,6 @@ NOISY_COUNTS = Disclosure(
     when="with `evaluate.noisy_scores`; per class unless the policy has `per_class: false` or a `min_count`",
     is_sent=lambda experiment: experiment.get("evaluate", {}).get("noisy_scores"),
 )
-FILLED_FOLDS = Disclosure(
-    "which classes each owner has in all its folds",
-    {"Description": "filled_folds"},
-    kind=Kind.PER_CLASS,
-    with_captions="",
-    when="with `use_all_labels` and `secure_aggregation`, and never with `privacy`, a `min_count`, "
-    "`cross_validation: false` or the policy `per_class: false`",
-    is_sent=lambda experiment: _has_folds(experiment) and _has_masks(experiment),
-    is_allowed=lambda policy: policy.allows_folds and policy.per_class,
-)
 ENCODED = Disclosure(
     "how many images its workers have encoded, and how many are left",
     {"Manifest": "encodes", "ClientResult": "encodes", "Label": "encodes"},
@@ -308,8 +297,8 @@ DISCLOSURES = (
         with_captions="the names of the site and its owners, and the numbers of images and of unreadable files",
     ),
     Disclosure(
-        "which labels each owner records, and whether the policy has `share_lone_labels`",
-        {"Description": "recorded shares_lone_labels"},
+        "which labels each owner records",
+        {"Description": "recorded"},
         kind=Kind.NAMES,
         when="with multi-label data",
         is_sent=_has_labels,
@@ -353,24 +342,6 @@ DISCLOSURES = (
         is_sent=lambda experiment: _is_unprotected(experiment) and DOUBT.is_sent(experiment),
         is_allowed=DOUBT.is_allowed,
     ),
-    FILLED_FOLDS,
-    Disclosure(
-        "how many of its training images have changed since each of its last runs, and whether the runs share any",
-        {"Description": "changes", "ImageChanges": "added removed altered validation is_disjoint"},
-        kind=Kind.NAMES,
-        when="never with `privacy` or a `min_count`",
-        is_sent=lambda experiment: not experiment.get("privacy"),
-        is_allowed=lambda policy: policy.min_count == 1,
-    ),
-    Disclosure(
-        "the classes of those changed images, which of them have one in every fold, and whether one has shrunk",
-        {"ImageChanges": "classes altered_classes filled_folds shrinks_class"},
-        kind=Kind.PER_CLASS,
-        with_captions="",
-        when="never with `privacy`, a `min_count` or the policy `per_class: false`",
-        is_sent=lambda experiment: not experiment.get("privacy"),
-        is_allowed=lambda policy: policy.allows_all_counts,
-    ),
     Disclosure(
         "the new names of renamed, merged or split classes",
         {"SplitChanges": "relabelled"},
@@ -398,7 +369,7 @@ DISCLOSURES = (
     Disclosure(
         "sums for each fifth of the images, test images included, how many images and folds these are, and how many "
         "of the images a model chose for labelling",
-        {"Split": "cross_validated empty_folds unscored"},
+        {"Split": "cross_validated unscored"},
         kind=Kind.FOLDS,
         when="with `use_all_labels`, and never with `privacy`, a `min_count` or `cross_validation: false`",
         is_sent=_has_folds,
@@ -494,13 +465,6 @@ DISCLOSURES = (
         is_allowed=lambda policy: policy.level == "none",
     ),
     MACHINE,
-    Disclosure(
-        "digests of its images, labels and split under a secret key, which show whether these differ in two runs",
-        {"Description": "digests", "Digests": "key_id images training validation version"},
-        kind=Kind.DIGESTS,
-        when="unless the sites add the noise of `privacy`",
-        is_sent=shows_exact_sums,
-    ),
     Disclosure(
         "how its workers run: their random names, version, protocol, device, backbone, load and times",
         {

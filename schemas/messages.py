@@ -20,8 +20,7 @@ from pydantic import (
 
 from quorate.schemas.base import Frozen, Label, Name, Sha256, Shown, canonical, digest
 from quorate.schemas.causes import Cause, Reason, Rejection, WorkerCause
-from quorate.schemas.exposure import Digests, Notice
-from quorate.schemas.image_changes import ChangesByVersion
+from quorate.schemas.exposure import Notice
 from quorate.schemas.migrations import messages as migrations
 from quorate.schemas.privacy import Protection, SealedSeed
 from quorate.schemas.protocol import WIRE, Speaker
@@ -333,7 +332,7 @@ class Split(Frozen):
     """Numbers of images of one client or held-out domain.
 
     cross_validated: the training images that are in folds. They take the place of test images if there are none.
-    empty_folds: how many folds have none of them. unscored: those of them that may only train.
+    unscored: those of them that may only train.
     uncounted: the site keeps all these numbers to itself. They are then 0 here, and missing in JSON.
     """
 
@@ -341,7 +340,6 @@ class Split(Frozen):
     val: Count = 0
     test: Count = 0
     cross_validated: Count = Field(default=0, exclude_if=operator.not_)
-    empty_folds: Count = Field(default=0, exclude_if=operator.not_)
     unscored: Count = Field(default=0, exclude_if=operator.not_)
     uncounted: bool = Field(default=False, exclude_if=operator.not_)
 
@@ -354,6 +352,8 @@ class Split(Frozen):
     def weight(self) -> int:
         """What a client counts beside others: its training images, or 1 if it does not tell. 0: it does not train."""
         return 1 if self.uncounted else self.train
+
+    _migrate = model_validator(mode="before")(migrations.split)
 
     @property
     def images(self) -> int:
@@ -374,13 +374,10 @@ class Description(Frozen):
     split: of the pool only; the run moves it into its setting. split_changes: since the run that this one starts from.
     client_classes: of the pool only, unless the aggregator is `mean`: the classes of each client's training images.
     recorded: with several labels, those that each client knows for some training images. A client without an entry
-    knows all, because it lists labels. shares_lone_labels: as in the site's policy.
+    knows all, because it lists labels.
     review, gaps: None if the site withholds them, whatever they are.
     trial_seeds: with masks and privacy, one for each client. The run tries them at the key holder, and drops them.
-    same_members: as in the site's policy. digests: of a site's clients, unless the sites add noise.
-    filled_folds: with masks and folds, the classes that each client has in all its folds. None if the site withholds
-    them.
-    changes: how a site's images differ from those of its last runs. Empty with privacy or a `min_count`.
+    same_members: the site's level needs the same owners in every sum.
     """
 
     site: Name | None = None
@@ -394,14 +391,10 @@ class Description(Frozen):
     split_changes: SplitChanges | None = Field(default=None, exclude_if=lambda changes: changes is None)
     client_classes: dict[Name, tuple[Label, ...]] = Field(default={}, exclude_if=operator.not_)
     recorded: dict[Name, tuple[Label, ...]] | None = Field(default=None, exclude_if=lambda recorded: recorded is None)
-    shares_lone_labels: bool = Field(default=False, exclude_if=operator.not_)
     review: ReviewCounts | None = Field(default=None, exclude_if=operator.not_)
     gaps: Gaps | None = Field(default=None, exclude_if=operator.not_)
     trial_seeds: tuple[SealedSeed, ...] = Field(default=(), exclude_if=operator.not_)
     same_members: bool = Field(default=False, exclude_if=operator.not_)
-    digests: Digests | None = Field(default=None, exclude_if=operator.not_)
-    filled_folds: dict[Name, tuple[Label, ...]] | None = Field(default=None, exclude_if=lambda filled: filled is None)
-    changes: ChangesByVersion = Field(default={}, exclude_if=operator.not_)
 
     _migrate = model_validator(mode="before")(migrations.description)
 

@@ -18,8 +18,14 @@ def manifest(stored: Any) -> Any:
 
 
 def description(stored: Any) -> Any:
-    """Return a `Description` without the fields that told which features its workers knew."""
-    return without(stored, "stacks", "flags", "can_halve", "release")
+    """Return a `Description` without what told the features of its workers, or served to compare sums."""
+    of_sums = ("digests", "changes", "filled_folds", "shares_lone_labels")
+    return without(stored, "stacks", "flags", "can_halve", "release", *of_sums)
+
+
+def split(stored: Any) -> Any:
+    """Return a `Split` without the number that only masked folds needed."""
+    return without(stored, "empty_folds")
 
 
 def failure(stored: Any) -> Any:

@@ -14,10 +14,8 @@ from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import keeps_scores
 from quorate.schemas.scores._trust import FOUND, SEARCHED
 from quorate.schemas.scores.class_scores import Predictions, _by_number, _units
-from quorate.schemas.scores.histograms import Histogram
 from quorate.schemas.scores.ranking import AUC
 from quorate.schemas.scores.retrieval import LONG_CAPTIONS
-from quorate.schemas.scores.thresholds import ThresholdTest
 
 Message = TypeVar("Message", Description, Manifest, TaskFailure)
 
@@ -62,34 +60,11 @@ def allowed_part(result: ClientResult, policy: Policy, experiment: ExperimentJso
     closed = [disclosure.TRAINING, *_rows_with_small_counts(result, policy)]
     rows = [row for row in disclosure.disclosures(experiment, policy) if row not in closed]
     sent = listed_part(result, listed(row.fields for row in rows))
-    if sent.thresholds and experiment.get("secure_aggregation"):
-        sent = sent.model_copy(update={"thresholds": _without_folds_of_rare_labels(*sent.thresholds)})
     earlier = sent.comparisons.get("earlier")
     if earlier and earlier.images < result.metrics.get("examples", 0) and disclosure.MATRICES not in rows:
         # It leaves out the images of new classes, so it is a score per class.
         sent = sent.model_copy(update={"comparisons": {k: v for k, v in sent.comparisons.items() if k != "earlier"}})
     return sent.model_copy(update={"metrics": sent.metrics | _notes(result, sent, policy)})
-
-
-def _without_folds_of_rare_labels(delivered: ThresholdTest, *folds: ThresholdTest) -> tuple[ThresholdTest, ...]:
-    """The histograms, which no longer say in which folds a rare label is, or in which it is lacking.
-
-    The images of all folds then test such a label at the threshold of the delivered model.
-    """
-    tested = Histogram.totals(fold.test for fold in folds)
-    rare = {label: total for label, total in tested.items() if _is_in_some_folds_only(label, folds)}
-
-    def others(histograms: dict[int, Histogram]) -> dict[int, Histogram]:
-        return {label: histogram for label, histogram in histograms.items() if label not in rare}
-
-    first = delivered.model_copy(update={"test": Histogram.totals([delivered.test, rare])})
-    return first, *(ThresholdTest(validation=others(fold.validation), test=others(fold.test)) for fold in folds)
-
-
-def _is_in_some_folds_only(label: int, folds: Iterable[ThresholdTest]) -> bool:
-    """Whether that holds for the images with the label, or for those without it."""
-    counts = [fold.test.get(label, Histogram()).above() for fold in folds]
-    return any(any(side) and not all(side) for side in zip(*counts, strict=True))
 
 
 def _warned_counts(description: Description, policy: Policy) -> dict[str, object]:

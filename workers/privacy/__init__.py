@@ -2,6 +2,5 @@
 
 `protected_update` turns an update into what is sent, with the steps in `learning.privacy`. With privacy per image or
 group, `answers` bounds a site's spending, and `noisy_counts` makes the scores that may leave. `usable_images` leaves
-out what would make a task fail, `weak_units` warns the owner of look-alikes, and `image_history` tells a run how the
-site's images have changed.
+out what would make a task fail, and `weak_units` warns the owner of look-alikes.
 """

@@ -4,14 +4,11 @@ from collections.abc import Iterable
 from itertools import compress
 
 import numpy as np
-import numpy.typing as npt
 
 from quorate.data.images import Images, Indices
-from quorate.data.label_matrix import label_matrix
 from quorate.data.splitting.group_split import units_of
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.objective import ABSENT, PRESENT
 from quorate.schemas.scores.review import Review, ReviewCounts
 from quorate.schemas.scores.untested import Cause, Gaps, SiteTest
 from quorate.schemas.splits import FOLDS
@@ -70,35 +67,6 @@ def find_gaps(owners: Owners, *, has_earlier: bool = False, is_private: bool = F
         one_fold=one_fold,
         chosen=tuple(owner.name for owner in everyone if owner.images.has_chosen and not owner.images.may_test.any()),
     )
-
-
-def filled_folds(owners: Owners) -> dict[str, tuple[str, ...]]:
-    """Return the classes that each client has in all its folds. Each fold also needs an image that lacks a label."""
-    return {name: _filling_classes(owner) for name, owner in owners.clients.items()}
-
-
-def unfilled_classes(owners: Owners) -> list[str]:
-    """Return the classes that are in some folds, although no client has them in all of its folds."""
-    clients = [owner for owner in owners.clients.values() if owner.images.objective != "captions"]
-    in_folds: set[str] = set()
-    for owner in clients:
-        for fold in owner.parts.whole_folds:
-            in_folds.update(compress(owner.images.classes, _class_counts(owner.images, fold) > 0))
-    return sorted(in_folds.difference(*map(_filling_classes, clients)))
-
-
-def _filling_classes(owner: Owner) -> tuple[str, ...]:
-    if not owner.parts.folds or owner.images.objective == "captions":
-        return ()
-    is_present = [_is_present(owner.images, fold) for fold in owner.parts.whole_folds]
-    return tuple(compress(owner.images.classes, np.all(is_present, axis=0)))
-
-
-def _is_present(images: Images, part: Indices) -> npt.NDArray[np.bool_]:
-    if images.objective == "single_label":
-        return _class_counts(images, part) > 0
-    matrix = label_matrix(images.take(part), images.classes)
-    return np.asarray((matrix == PRESENT).any(axis=0) & (matrix == ABSENT).any(axis=0))
 
 
 def _class_counts(images: Images, part: Indices) -> Indices:
