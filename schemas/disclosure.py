@@ -260,9 +260,9 @@ AT_NOISE = (
     NOISY_COUNTS,
     PRIVATE_STATE,
     Disclosure(
-        "what its policy demands, the epsilon left, and whether it is enrolled; a refusal of `privacy.unit` shows "
-        "whether its data name any patients",
-        {"Description": "trial_seeds same_members", "SealedSeed": "client task_id sealed"},
+        "its level and the rest of its policy, the epsilon left, and whether it is enrolled; a refusal of "
+        "`privacy.unit` shows whether its data name any patients",
+        {"Description": "level trial_seeds same_members", "SealedSeed": "client task_id sealed"},
         kind=Kind.STATE,
     ),
     MACHINE,
@@ -452,9 +452,8 @@ DISCLOSURES = (
     ),
     PRIVATE_STATE,
     Disclosure(
-        "the privacy and secure aggregation that its policy demands, the epsilon left, whether it is enrolled, and "
-        "whether its images have patients",
-        {"Description": "trial_seeds same_members", "SealedSeed": "client task_id sealed"},
+        "its level and the rest of its policy, the epsilon left, and whether it is enrolled",
+        {"Description": "level trial_seeds same_members", "SealedSeed": "client task_id sealed"},
         kind=Kind.STATE,
     ),
     Disclosure(

@@ -15,6 +15,7 @@ from quorate.schemas.messages import ALL
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.migrations import behaviours
 from quorate.schemas.names import first_names
+from quorate.schemas.policy import Level
 from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent
 from quorate.schemas.run_records import Event
@@ -47,10 +48,11 @@ class Problem(Facts):
 class Owners(Facts):
     """Who takes part. clients: their numbers of images, if they tell. adapters: by client, unless all train the same.
 
-    tests: by site. The pool, and a site in its own copy, have the empty name.
+    tests: by site. The pool, and a site in its own copy, have the empty name. levels: of the sites' protection.
     """
 
     tests: dict[str, SiteTest] = {}
+    levels: dict[str, Level] = {}
     clients: dict[str, dict[str, int]] = {}
     held_out: tuple[str, ...] = ()
     domains: dict[str, tuple[str, ...]] = {}

@@ -22,6 +22,7 @@ from quorate.schemas.base import Frozen, Label, Name, Sha256, Shown, canonical, 
 from quorate.schemas.causes import Cause, Reason, Rejection, WorkerCause
 from quorate.schemas.exposure import Notice
 from quorate.schemas.migrations import messages as migrations
+from quorate.schemas.policy import Level
 from quorate.schemas.privacy import Protection, SealedSeed
 from quorate.schemas.protocol import WIRE, Speaker
 from quorate.schemas.scores._doubt import Margins, PooledDoubt
@@ -185,9 +186,9 @@ class Task(Header):
 
     @property
     def question(self) -> str:
-        """A hash of what a training task asks, which is the same in a task that asks it again."""
+        """A hash of what a training task asks. It leaves out the setting, whose deadlines may change in a resume."""
         protection = self.protection.model_dump() if self.protection else None
-        return digest(canonical([self.setting.blob.sha256, self.inputs["model"].blob.sha256, self.base, protection]))
+        return digest(canonical([self.inputs["model"].blob.sha256, self.base, protection]))
 
 
 def task_label(base: int, clients: Sequence[str], kind: Kind) -> str:
@@ -369,6 +370,7 @@ class Split(Frozen):
 class Description(Frozen):
     """The data of a site, or of the pool, in numbers: it contains no paths, no images and no labels of images.
 
+    level: the protection that a site enforces.
     clients: those that train. held_out: owners that are only evaluated. domains: those of each owner. skipped: files
     left out because they cannot be read. fingerprint: of the backbone.
     split: of the pool only; the run moves it into its setting. split_changes: since the run that this one starts from.
@@ -381,6 +383,7 @@ class Description(Frozen):
     """
 
     site: Name | None = None
+    level: Level | None = Field(default=None, exclude_if=operator.not_)
     clients: dict[Name, Split]
     held_out: dict[Name, Split] = {}
     classes: tuple[Label, ...]

@@ -10,6 +10,7 @@ from pydantic import Field, NonNegativeInt
 from quorate.schemas.base import Frozen, Label, Name, Sha256
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.objective import StoredObjective
+from quorate.schemas.policy import Level
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.run_records import LedgerEntry
 from quorate.schemas.scores._doubt import Reliability
@@ -201,6 +202,7 @@ class Report(Frozen):
     reliability: Reliability | None = Field(None, exclude_if=operator.not_, description="calibration and flags")
     best: Best | None = Field(None, exclude_if=operator.not_, description="the best version by validation")
     privacy: PrivacySpent | None = Field(None, exclude_if=operator.not_, description="up to the last version")
+    levels: dict[Name, Level] = Field({}, exclude_if=operator.not_, description="each site's level of protection")
     noisy_scores: NoisyScores | None = Field(None, exclude_if=operator.not_, description="of a private run at sites")
     warnings: tuple[str, ...] = Field((), exclude_if=operator.not_, description="what the run has warned of")
     bytes_up: NonNegativeInt = Field(description="bytes of the updates that arrived (updates only)")

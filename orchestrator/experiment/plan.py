@@ -77,7 +77,10 @@ class Plan:
     @property
     def uses_weights(self) -> bool:
         """Whether owners count by their weights, and not all alike."""
-        return self.aggregator.uses_weights and (self.experiment.has_running_sum or not self.experiment.is_protected)
+        experiment = self.experiment
+        has_noisy_weights = experiment.has_only_noise and self.method.adds_own_noise(experiment)
+        has_weights = experiment.has_running_sum or has_noisy_weights or not experiment.is_protected
+        return self.aggregator.uses_weights and has_weights
 
     @property
     def moving_averages(self) -> tuple[str, ...]:

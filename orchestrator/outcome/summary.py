@@ -181,6 +181,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         warnings=(*dict.fromkeys(_warnings(events, totals.evaluations)), *totals.final_warnings(), *of_scores),
         **_traffic(totals),
         split_numbers=started.split_numbers,
+        levels=totals.levels,
         refusals=dict(totals.evaluations.refused),
         wasted_share=totals.wasted_share,
         mean_staleness=sum(lag * n for lag, n in lagged.items()) / lagged.total() if lagged else 0.0,

@@ -26,6 +26,7 @@ from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.events import StartedEvent
 from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.measure import Measure, measure_of, owner_scores
+from quorate.schemas.from_events.protection import about_levels
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.migrations import exposures as stored_exposures
@@ -212,7 +213,12 @@ def worries(report: Report) -> list[str]:
 
 
 def protection(report: Report, started: StartedEvent) -> list[str]:
-    """A line on masks and on the spent privacy budget, if there are any."""
+    """A line on masks and on the spent privacy budget, if there are any, and one on the levels of the sites."""
+    levels = about_levels(started.experiment, report.levels, most=3) if report.version else ""
+    return [*_guarantee(report, started), *filter(None, [levels])]
+
+
+def _guarantee(report: Report, started: StartedEvent) -> list[str]:
     known = started.with_split_numbers(report.split_numbers)
     promised = known.protection_in_words(with_budget=report.privacy is None)
     if report.privacy is None:

@@ -21,10 +21,18 @@ def protection_label(experiment: Mapping[str, Any]) -> str:
     return "; ".join(parts) or ("none" if experiment else "")
 
 
-def by_level(levels: Mapping[str, Level], most: int = 8) -> str:
+def by_level(levels: Mapping[str, Level], most: int | None = 8) -> str:
     """Return e.g. `noise at east and north; none at south`. most: the sites to name for each level."""
     sites = {level: sorted(site for site in levels if levels[site] == level) for level in get_args(Level)}
     return "; ".join(f"{level} at {joined(names, most)}" for level, names in sites.items() if names)
+
+
+def about_levels(experiment: Mapping[str, Any], levels: Mapping[str, Level], most: int | None) -> str:
+    """Return a line on the levels of the sites, or on what real ones would add to a simulation; else nothing."""
+    if levels:
+        return f"Levels: {by_level(levels, most)}. No level hides taking part, or timing."
+    is_plain_simulation = experiment.get("data") and not experiment.get("privacy")
+    return "This simulation adds no noise. Real sites will, by default." if is_plain_simulation else ""
 
 
 def why_all_wait(experiment: Mapping[str, Any], known: Evaluations | None = None) -> str:

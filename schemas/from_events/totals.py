@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from quorate.schemas import events as kinds
 from quorate.schemas.base import Facts
 from quorate.schemas.from_events.evaluations import Evaluation, Evaluations
+from quorate.schemas.policy import Level
 from quorate.schemas.run_records import Event
 
 INCOMPLETE = {
@@ -39,6 +40,7 @@ class Totals:
         self.counts, self.lags, self.weights = Counter[str](), Counter[int](), defaultdict[str, float](float)
         self.weights_anew = defaultdict[str, float](float)
         self.adapters: dict[str, str] = {}
+        self.levels: dict[str, Level] = {}
         self.evaluations = Evaluations()
         self.evaluation: Evaluation | None = None
         for event in events:
@@ -72,8 +74,10 @@ class Totals:
                 self.started, self.started_at = facts, event.at
             case kinds.DescribedEvent():
                 self.described, self.adapters = facts, dict(facts.adapters)
+                self.levels = dict(facts.levels)
             case kinds.JoinedEvent():
                 self.adapters |= facts.adapters
+                self.levels |= facts.levels
             case kinds.LoadedEvent():
                 self.version = event.version
             case kinds.FinishedEvent():

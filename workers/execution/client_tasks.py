@@ -55,7 +55,7 @@ from quorate.workers.execution.task_inputs import TaskInputs
 from quorate.workers.execution.unsent_update import UnsentUpdate
 from quorate.workers.governance.gate import Gate
 from quorate.workers.privacy import coarse_plugins
-from quorate.workers.privacy.answers import Answers
+from quorate.workers.privacy.answers import Answers, scope_of
 from quorate.workers.privacy.noisy_counts import ExactCounts, weights_of_test_images
 from quorate.workers.privacy.noisy_training import Mask, NoisyUpdate, noisy_update
 from quorate.workers.privacy.protected_update import Protect
@@ -355,7 +355,8 @@ class ClientTask(TaskInputs):
         site, privacy = self.resources.site, self.setting.experiment.unit_privacy
         if not (site and privacy):
             return None
-        return Answers(site.data.private, self.task.run, slot.client, privacy, training_hash(self.owner(slot)))
+        contents = training_hash(self.owner(slot))
+        return Answers(site.data.private, self.task.run, slot.client, privacy, contents, scope_of(self.setting))
 
     def _noisy_counts(self, slot: ClientSlot, found: Evaluation) -> NoisyCounts | None:
         """What a site tells of the last version, with `evaluate.noisy_scores`."""

@@ -27,6 +27,7 @@ def describe(
     test = site_test(owners, experiment)
     return Description(
         site=site.name if site else None,
+        level=site.data.policy.level if site else None,
         clients={name: split_of(owner) for name, owner in owners.clients.items()},
         held_out={name: split_of(owner) for name, owner in owners.held_out.items()},
         classes=owners.classes,
@@ -47,8 +48,9 @@ def _of_site_file(site: Site, owners: Owners, fingerprint: str) -> Description:
     """A description that does not depend on the images."""
     clients, held_out = (dict.fromkeys(names, Split(uncounted=True)) for names in (owners.clients, owners.held_out))
     return Description(
-        site=site.name, clients=clients, held_out=held_out, classes=site.data.classes or (), fingerprint=fingerprint
-    )
+        site=site.name, level=site.data.policy.level, clients=clients, held_out=held_out,
+        classes=site.data.classes or (), fingerprint=fingerprint,
+    )  # fmt: skip
 
 
 def with_trial_seeds(

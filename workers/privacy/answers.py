@@ -12,8 +12,11 @@ from pathlib import Path
 
 from quorate.compute.tensors import Tensors, pack, unpack
 from quorate.learning.privacy.accounting import least_noise
+from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import Refused, StoreError
+from quorate.schemas.experiment import Setting
 from quorate.schemas.privacy import Privacy
+from quorate.workers.governance.approvals import experiment_hash
 from quorate.workers.governance.ledger import Ledger
 
 FILE = ".answers.sqlite"
@@ -22,11 +25,19 @@ OWN = "FROM answers WHERE run = ? AND client = ?"
 NEW_NAME = "use another run name; it has a new budget, and budgets add up"
 
 
+def scope_of(setting: Setting) -> str:
+    """Return a hash of all that shapes an answer. Of the rounds, that is only the floor for which a share is sized."""
+    experiment = setting.experiment
+    floor = experiment.rounds.floor if experiment.secure_aggregation else None
+    return digest(canonical([experiment_hash(experiment), floor, setting.classes, setting.left_out_labels]))
+
+
 @dataclass(frozen=True)
 class Answers:
     """The answers of a site's client in one run.
 
     private: the site's private folder. contents: a hash of the client's training data, which stays there.
+    scope: what the answers depend on besides their questions, from `scope_of`.
     """
 
     private: Path
@@ -34,10 +45,11 @@ class Answers:
     client: str
     budget: Privacy
     contents: str
+    scope: str
 
     def once(self, question: str, noise_multiplier: float, make: Callable[[], Tensors]) -> Tensors:
         """The earlier answer to the question, or else a new one with this noise. Raises Refused, StoreError."""
-        own = (self.run, self.client)
+        own, question = (self.run, self.client), self._key(question)
         with self._transaction() as db:
             if earlier := db.execute(f"SELECT contents, data {OWN} AND question = ?", (*own, question)).fetchone():
                 return self._repeated(*earlier)
@@ -55,7 +67,7 @@ class Answers:
         """The answer to the question, if it has one. Raises Refused, StoreError."""
         with self._transaction() as db:
             query = f"SELECT contents, data {OWN} AND question = ?"
-            found = db.execute(query, (self.run, self.client, question)).fetchone()
+            found = db.execute(query, (self.run, self.client, self._key(question))).fetchone()
         return self._repeated(*found) if found else None
 
     def has_same_data(self) -> bool:
@@ -63,6 +75,9 @@ class Answers:
         with self._transaction() as db:
             found = db.execute(f"SELECT DISTINCT contents {OWN}", (self.run, self.client)).fetchall()
         return found == [(self.contents,)]
+
+    def _key(self, question: str) -> str:
+        return digest(canonical([self.scope, question]))
 
     def _repeated(self, contents: str, data: bytes) -> Tensors:
         if contents != self.contents:

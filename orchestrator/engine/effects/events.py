@@ -49,6 +49,12 @@ def _names_classes(description: Description) -> bool:
     return bool(description.site) and not is_silent
 
 
+def _levels(descriptions: Iterable[Description]) -> dict[str, dict[str, str]]:
+    """The fact `levels`, which a simulation does not have."""
+    levels: dict[str, str] = {d.site: d.level for d in descriptions if d.site and d.level}
+    return {"levels": levels} if levels else {}
+
+
 def described_facts(
     plan: Plan,
     setting: Setting,
@@ -73,6 +79,7 @@ def described_facts(
         **digests(setting.split),
         **({"site_classes": classes} if classes else {}),
         **_tests(descriptions),
+        **_levels(descriptions),
     }
 
 
@@ -99,4 +106,4 @@ def site_facts(site: str, description: Description) -> dict[str, Any]:
     """What the event `joined` says of a site."""
     clients = {client: split.model_dump() for client, split in description.clients.items()}
     facts = {"site": site, "held_out": sorted(description.held_out), "domains": description.domains, "clients": clients}
-    return facts | _tests([description])
+    return facts | _tests([description]) | _levels([description])

@@ -28,6 +28,7 @@ from quorate.schemas.causes import Stop
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import StartedEvent
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events.protection import about_levels
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.objective import ACCURACY
@@ -66,6 +67,7 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
         experiment=experiment,
         standing=_standing(data, experiment),
         protection=data.timeline.protection or StartedEvent(experiment=experiment).protection,
+        levels=about_levels(experiment, report.levels if report else {}, most=None),
         scores=[(name, before, after) for name, before, after in _scores(data) if (before, after) != (None, None)],
         meaning=_meaning(data, experiment),
         is_fitted_to_validation=profile_of(experiment.get("method", {}).get("name", "")).sums_validation_images,
