@@ -105,10 +105,6 @@ def _has_folds(experiment: ExperimentJson) -> bool:
     return bool(experiment.get("use_all_labels") and not experiment.get("privacy"))
 
 
-def _has_masks(experiment: ExperimentJson) -> bool:
-    return bool(experiment.get("secure_aggregation") or "also_masks" in experiment)
-
-
 def _sends_scores(experiment: ExperimentJson) -> bool:
     return not keeps_scores(experiment)
 
