@@ -42,7 +42,6 @@ class MethodProfile:
     distilling_params: Mapping[str, Any] = field(default_factory=dict)  # like those, unless all adapters are linear
     zero_shot_share: float = 0.0  # in the model for visitors, if it was measured
     has_fast_attention: bool = False  # it has that parameter
-    has_adaptive_head: bool = False  # it has the parameter `adaptive`
     has_narrow_gate: bool = False  # it has FedCLIP's preset `narrow`
 
     # Its training.

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from quorate.infra import plugins
 from quorate.learning.linear.visitors import can_mix
 from quorate.learning.method import Traits
-from quorate.learning.privacy.adaptive_head import FEWEST_ROUNDS
 from quorate.orchestrator.experiment import presets, starting_model
 from quorate.orchestrator.experiment.adjustments import first_reason
 from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Conflict, Draft, Note, Respelling, with_rounds
@@ -18,7 +17,6 @@ from quorate.orchestrator.experiment.straggler_policy import against_latest_mode
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, with_default, with_fit, with_unset, with_values
-from quorate.schemas.method_profile import profile_of
 from quorate.schemas.privacy import MAX_PARTICIPATIONS
 from quorate.schemas.rounds import COUNTS, MAX_CLIENTS_PER_TASK
 from quorate.schemas.staleness import Constant
@@ -90,9 +88,6 @@ def following_unit(experiment: Experiment) -> Experiment:
             raise ConfigError(message, hint="leave out method.params, except for class_weight")
         method = Choice(name=other, params=method.params)
     privacy = with_default(privacy, "participations", min(max(1, experiment.rounds.versions), MAX_PARTICIPATIONS))
-    has_time = min(experiment.rounds.versions, privacy.participations) >= FEWEST_ROUNDS
-    if profile_of(method.name).has_adaptive_head and has_time:
-        method = Choice(name=method.name, params={"adaptive": True} | method.params)
     return experiment.model_copy(update={"method": method, "privacy": privacy})
 
 

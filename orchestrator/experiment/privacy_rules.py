@@ -12,7 +12,6 @@ from pathlib import Path
 from quorate.learning.local import LocalMethod
 from quorate.learning.method import Method
 from quorate.learning.orchestrator_plugins import Selector
-from quorate.learning.privacy.adaptive_head import FEWEST_ROUNDS
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM
 from quorate.orchestrator.experiment.few_values import class_share_warnings
@@ -112,15 +111,11 @@ def _needless_noise(e: Experiment) -> Iterator[str]:
 
 
 def _budget(plan: Plan) -> Iterator[str]:
-    """The conflict if the budget allows no update that trains."""
+    """The conflict if the budget allows no update."""
     try:
-        budget = plan.privacy_budget
+        _ = plan.privacy_budget
     except ConfigError as error:
         yield str(error)
-        return
-    is_adaptive = plan.experiment.method_profile.has_adaptive_head and plan.method.traits.inner_blocks
-    if budget and is_adaptive and 0 < min(plan.versions, budget.participations) < FEWEST_ROUNDS:
-        yield f"the adaptive head learns only from round {FEWEST_ROUNDS} on; allow more versions and participations"
 
 
 def _per_unit(plan: Plan, unit: str) -> Iterator[str]:

@@ -55,7 +55,7 @@ def changed_keys(known: Experiment, asked: Experiment) -> list[str]:
     written = [key for key, _ in leaves(asked, only_set=True)]
     if PARTICIPATIONS in keys and asked.unit_privacy:
         cause = PARTICIPATIONS if PARTICIPATIONS in written else VERSIONS
-        keys = list(dict.fromkeys(cause if key in (PARTICIPATIONS, "method.params.adaptive") else key for key in keys))
+        keys = list(dict.fromkeys(cause if key == PARTICIPATIONS else key for key in keys))
     return [key for key in keys if key == VERSIONS or any(is_within(own, [key]) for own in written)] or keys
 
 

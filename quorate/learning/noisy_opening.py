@@ -28,8 +28,6 @@ CENTRE, TEXTS, DONE, SUMS = (CENTRING + name for name in ("centre.", "texts", "d
 that are merged. An update then has only the sums."""
 
 MOST_ROUNDS, SHARE_OF_ROUNDS = 4, 0.25
-COUNTED, ALONG = 0.2, 0.97
-"""The weights of a unit's count and of its offset in its row. Together they are shorter than 1."""
 BLANKS = 256
 """So many zeros end each row. They cost no privacy, and show the server how much noise a sum has."""
 
@@ -55,7 +53,7 @@ class NoisyOpening(Opening):
         if not self.rounds:
             return self._first_state(setting, {})
         room = {TEXTS: setting.scale * setting.texts.cpu(), DONE: torch.zeros(1)}
-        return self._first_state(setting, room | prefixed(CENTRE, vars(Centre.unknown([setting.dim]))))
+        return self._first_state(setting, room | prefixed(CENTRE, vars(Centre.unknown(setting.dim))))
 
     def train(self, client: Client) -> Update:
         """Send the noisy sum of the offsets from the centre, and later the method's update. Raises Refused."""
@@ -66,8 +64,7 @@ class NoisyOpening(Opening):
             typical = Standardiser(client.setting, client.incoming).made_up
             return self.method.train(replace(standardised_clients([client], self.rounds)[0], noise=noise.like(typical)))
         embeddings = functional.normalize(client.train.x[:, : client.setting.dim], dim=1)
-        offsets = _centre(client.incoming).offsets(embeddings)
-        rows = functional.pad(ALONG * offsets / offsets.norm(dim=1, keepdim=True).clamp(min=1), (0, 1), value=COUNTED)
+        rows = _centre(client.incoming).rows(embeddings)
         total = noise.sum(functional.pad(rows, (0, BLANKS)), share=1)
         return Update({SUMS: (total / noise.size).float()}, 1.0 if self.method.weights_owners_equally else noise.size)
 
@@ -115,7 +112,5 @@ def _centre(model: Tensors) -> Centre:
 
 
 def _moved(centre: Centre, sums: torch.Tensor) -> Centre:
-    """The sums may have any common factor. A count that is lost in the noise must not make the step huge."""
-    offsets, count, blanks = sums.split([len(centre.mean), 1, BLANKS])
-    noise = max(float(blanks.square().mean().sqrt()), 1e-12)
-    return centre.moved(offsets / ALONG, max(float(count), noise) / COUNTED, noise / ALONG)
+    total, blanks = sums.split([len(centre.mean) + 1, BLANKS])
+    return centre.moved(total, float(blanks.square().mean().sqrt()))

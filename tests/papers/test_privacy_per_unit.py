@@ -15,7 +15,7 @@ from quorate.compute.tensors import generator, norm
 from quorate.data.images import Images
 from quorate.data.train_test_split import with_independent_parts
 from quorate.learning.method import NOISE, Examples
-from quorate.learning.methods.clipped_logistic import ALONG, BIAS, GRADIENT, OFFSETS, ClippedLogistic
+from quorate.learning.methods.clipped_logistic import ClippedLogistic
 from quorate.learning.privacy.units import clipped_sum
 from quorate.learning.training import accuracy
 from quorate.orchestrator.experiment.loader import plan
@@ -50,12 +50,12 @@ def test_an_image_that_is_not_finite_adds_nothing() -> None:
     assert clipped_sum(left, right).tolist() == [[0.5]]
 
 
-@pytest.mark.parametrize("centring", [0, 1, 1000])
-@pytest.mark.parametrize("radius", [0.5, 1e-30, 0.0])
+@pytest.mark.parametrize("done", [0, 3, 1000])
+@pytest.mark.parametrize("centre", [0.2, 1e30, torch.nan])
 @pytest.mark.parametrize("size", [1, 7])
-def test_a_unit_moves_an_update_by_at_most_1_whatever_the_model(centring: int, radius: float, size: int) -> None:
+def test_a_unit_moves_an_update_by_at_most_1_whatever_the_model(done: int, centre: float, size: int) -> None:
     model = METHOD.init(OF).tensors[ALL]
-    model |= {"solver.centring": centring * model["solver.centring"], "solver.radius": torch.tensor([radius])}
+    model |= {"solver.done": torch.tensor([float(done)]), "solver.centre": model["solver.centre"] + centre}
     others = examples(OF, 30, 0)
     canary = Examples(1e6 * OF.texts[:1].expand(size, -1), torch.ones(size, dtype=torch.int64))  # wrongly labelled
 
@@ -65,7 +65,7 @@ def test_a_unit_moves_an_update_by_at_most_1_whatever_the_model(centring: int, r
 
     without, both = update(others), update(Examples(torch.cat([others.x, canary.x]), torch.cat([others.y, canary.y])))
     moved = norm({name: both[name] - without[name] for name in both})
-    assert moved == pytest.approx(1, abs=1e-6) if radius == 0.5 else moved <= 1 + 1e-9
+    assert moved == pytest.approx(1, abs=1e-6) if centre == 0.2 else moved <= 1 + 1e-9
 
 
 @pytest.mark.parametrize("epsilon", [1, 3, 8])
@@ -102,17 +102,6 @@ def test_an_impossibly_large_sum_is_rejected(tmp_path: Path) -> None:
     mechanism = Round(tmp_path, privacy=PRIVACY).mechanism
     assert mechanism.rejection("a", "t", {"w": torch.tensor([1e30])}).reason == "implausible"
     assert mechanism.rejection("a", "t", {"w": torch.tensor([1e6])}) is None
-
-
-def test_the_centre_weighs_a_sum_by_its_noise() -> None:
-    # 100 units with the mean 0.5 in one of 16 numbers. Noise of 10 * ALONG gives the mean a squared error of
-    # 16 * 0.1^2 = 0.16. The prior has 1 - 0.35^2 = 0.8775, so the gain is 0.8775 / 1.0375.
-    sums = {name: torch.zeros(t.shape).double() for name, t in METHOD.form(METHOD.init(OF).tensors[ALL]).items()}
-    sums[OFFSETS][0, 0], sums[OFFSETS][0, -1] = 50 * ALONG, 100 * BIAS
-    sums[OFFSETS][1], sums[GRADIENT][0] = 99, 99  # late updates and noise, which are not for this round
-    model = METHOD.merge(METHOD.init(OF), {ALL: sums | {NOISE: torch.tensor(10 * ALONG)}}, 1).tensors[ALL]
-    assert model["solver.centre"].tolist() == pytest.approx([0.5 * 0.8775 / 1.0375] + [0] * 15)
-    assert float(model["solver.radius"]) == pytest.approx(sqrt(0.35**2 + 0.16 * 0.8775 / 1.0375))
 
 
 def test_it_learns_alike_images_whose_class_names_mislead() -> None:
@@ -156,11 +145,11 @@ def test_one_line_turns_logistic_into_its_private_form() -> None:
 @pytest.mark.parametrize(
     ("changes", "said"),
     [
-        ({"method": "fedavg"}, "needs a method that clips each image"),
+        ({"method": "ridge"}, "needs a method that clips each image"),
         ({"method": {"name": "logistic", "params": {"priors": [1]}}}, "leave out method.params"),
         ({"privacy": PRIVACY | {"noise_by": "server"}}, "leave out noise_by"),
         ({"privacy": PRIVACY | {"adaptive_clip": {}}}, "adaptive_clip"),
-        ({"privacy": {"epsilon": 3}}, "use privacy.unit: image"),
+        ({"privacy": {"epsilon": 3, "unit": "client"}}, "privacy.unit"),
         ({"transforms": ["momentum"]}, "leave out transforms"),
         ({"evaluate": {"patience": 2}}, "evaluate.patience"),
     ],
@@ -168,8 +157,3 @@ def test_one_line_turns_logistic_into_its_private_form() -> None:
 def test_what_the_guarantee_does_not_cover_is_refused(changes: dict[str, object], said: str) -> None:
     with pytest.raises(ConfigError, match=said):
         plan(read(FILE | changes, None, {}))
-
-
-def test_an_earlier_model_is_refused() -> None:
-    with pytest.raises(ConfigError, match="leave out start_from"):
-        plan(read(FILE, None, {}).model_copy(update={"start_from": "earlier"}))

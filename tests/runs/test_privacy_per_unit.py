@@ -15,8 +15,9 @@ from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.state import FileState
 from quorate.infra.state_store.stream import FileStream
-from quorate.learning.methods.clipped_logistic import BIAS, GRADIENT, OFFSETS
 from quorate.learning.privacy import masks
+from quorate.learning.privacy.centring import ONE
+from quorate.learning.privacy.private_head import GRADIENT, OFFSETS
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.run import execute
@@ -48,9 +49,8 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return paint(tmp_path_factory.mktemp("images"))
 
 
-@pytest.mark.parametrize("params", [{}, {"adaptive": False}], ids=["adaptive", "plain"])
-def test_an_update_leaves_with_all_the_noise_and_fresh_noise_each_version(tmp_path: Path, images: Path, params) -> None:
-    site = Hospital(tmp_path, folder(images), method=METHOD | {"params": params})
+def test_an_update_leaves_with_all_the_noise_and_fresh_noise_each_version(tmp_path: Path, images: Path) -> None:
+    site = Hospital(tmp_path, folder(images))
     unused = torch.cat([t.flatten() for u in map(site.train, range(3)) for t in (u[OFFSETS][1:], u[GRADIENT])])  # zeros
     assert float(unused.std()) == pytest.approx(site.noise, rel=0.2)  # about five standard errors of 297 numbers
     assert len(unused.unique()) > len(unused) - 10 > 280
@@ -101,7 +101,7 @@ def test_a_patient_counts_once_however_many_images_there_are(tmp_path: Path) -> 
         (tmp_path / unit / "private").mkdir(parents=True)
         (tmp_path / unit / "private" / ".secret").write_bytes(b"one split" * 3)
         site = Hospital(tmp_path / unit, data, privacy={"epsilon": 10_000, "unit": unit, "participations": 1})
-        return round(float(site.train()[OFFSETS][0, -1]) / BIAS)
+        return round(float(site.train()[OFFSETS][0, -1]) / ONE)
 
     assert 0 < 9 * units("group") == units("image") < 90
 

@@ -159,12 +159,6 @@ def test_the_expected_price_falls_with_the_noise():
     assert "or more points with 50 images" in loud and "or more" not in quiet
 
 
-def test_a_run_that_is_too_short_for_the_adaptive_head_takes_the_plain_one_or_is_refused():
-    assert private(rounds={"versions": 2}).method.params == {}
-    with pytest.raises(ConfigError, match="only from round 3 on"):
-        plan(private(rounds={"versions": 2}, method={"name": "logistic", "params": {"class_weight": "balanced"}}))
-
-
 def test_the_floor_counts_only_owners_to_whom_chance_has_left_training_images(tmp_path):
     own = paint(tmp_path, domains=[f"owner{n}" for n in range(30)], per_class=1)
     file = table(own, patient=lambda i: f"p{i // 3}")

@@ -1,60 +1,62 @@
-"""Finds the mean feature from noisy sums. Features of similar images share most of their length, which wastes signal.
+"""Finds the mean of points of length 1 from noisy sums.
 
-Each release clips the offsets from the last estimate, so it needs less noise than the one before. Each number of the
-estimate then moves as in a Kalman filter: less far the more of its shift is noise.
+Features of similar images share most of their length, while noise is proportional to the whole length. So centred
+features need up to three times less noise. Each sum is clipped around the last estimate, and a Kalman filter weighs it
+against that. A few numbers hold half of a feature's mean, so the filter treats each number by itself.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
-from typing import Self
+from dataclasses import dataclass
+from math import sqrt
 
 import torch
+from torch.nn import functional
 
-LEAST_RADIUS = 0.25
-"""Of a part with length 1, around its true mean."""
-
-ORDINARY, OUTLIER = 0.4, 9.0
-"""The squared length that a part's mean is expected to have in its ordinary numbers. A few others hold the rest. They
-are known by a squared shift above so many times the variance of the noise."""
+ONE = 0.25
+"""The last number of a summed row, which counts the units."""
+ALONG = sqrt(1 - ONE**2)
+FIRST_DOUBT = 0.4
+"""The squared length of a mean without its largest numbers."""
+SURPRISE = 14.0
+"""A squared shift above so many variances of the noise shows that the estimate was wrong."""
+LEAST_SPREAD = 0.25
+"""Of the points around their true mean."""
 
 
 @dataclass(frozen=True)
 class Centre:
-    """An estimate for features of C numbers in P parts, each of length 1.
+    """mean: the estimate, (D,). doubt: the expected squared error of each of its numbers, (D,)."""
 
-    parts: which numbers each part has, (P, C). mean, error: of each number, the estimate and its expected squared
-    error, (C,). radius: the distance of each part from its estimate, (P,). shares: of each part in the squared length
-    of an offset, (P,).
-    """
-
-    parts: torch.Tensor
     mean: torch.Tensor
-    error: torch.Tensor
-    radius: torch.Tensor
-    shares: torch.Tensor
+    doubt: torch.Tensor
 
     @classmethod
-    def unknown(cls, widths: Sequence[int]) -> Self:
-        """Return the estimate before any release, for parts of these widths."""
-        sizes, ones = torch.tensor(widths), torch.ones(len(widths))
-        parts = ones.diag().repeat_interleave(sizes, dim=1)
-        return cls(parts, torch.zeros(sum(widths)), (ORDINARY / sizes) @ parts, ones, ones / len(widths))
+    def unknown(cls, dim: int) -> "Centre":
+        """Return the estimate before any sum."""
+        return cls(torch.zeros(dim), torch.full((dim,), FIRST_DOUBT / dim))
 
     @property
-    def factors(self) -> torch.Tensor:
-        """What scales a difference from the mean to a length of about 1, (C,)."""
-        return (self.shares.sqrt() / self.radius) @ self.parts
+    def radius(self) -> torch.Tensor:
+        """About how far a point is from the estimate."""
+        return (1 - self.mean.square().sum()).clamp(min=LEAST_SPREAD**2 + self.doubt.sum()).sqrt()
 
-    def offsets(self, x: torch.Tensor) -> torch.Tensor:
-        """Return the rows to clip and add up: (N, C) -> (N, C)."""
-        return (x - self.mean) * self.factors
+    def offsets(self, points: torch.Tensor) -> torch.Tensor:
+        """Return the centred points, with a length of about 1: (N, D)."""
+        return (points - self.mean) / self.radius
 
-    def moved(self, total: torch.Tensor, units: float, noise: float) -> Self:
-        """Return the estimate after a noisy sum of the offsets of so many units. noise: its standard deviation."""
-        per_unit = 1 / (self.factors * units)
-        shift, blur = (total * per_unit).clamp(-2, 2), (noise * per_unit).square() + 1e-20
-        error = torch.maximum(self.error, shift.square() - OUTLIER * blur)
-        gain = error / (error + blur)
-        mean, error = self.mean + gain * shift, (1 - gain) * error
-        spread = torch.maximum(1 - self.parts @ mean.square(), LEAST_RADIUS**2 + self.parts @ error)
-        return replace(self, mean=mean, error=error, radius=spread.sqrt())
+    def rows(self, points: torch.Tensor) -> torch.Tensor:
+        """Return what `moved` needs the sum of, each with a length of at most 1: (N, D + 1)."""
+        offsets = self.offsets(points)
+        return functional.pad(ALONG * offsets / offsets.norm(dim=1, keepdim=True).clamp(min=1), (0, 1), value=ONE)
+
+    def moved(self, total: torch.Tensor, noise: float) -> "Centre":
+        """Return the estimate after a sum of any owners' rows, and the deviation of its noise, in any common scale."""
+        per_unit = self.radius / (ALONG * units_in(total, noise))
+        shift, blur = (per_unit * total[:-1].float()).clamp(-2, 2), (per_unit * noise).square() + 1e-20
+        doubt = self.doubt.maximum(shift.square() - SURPRISE * blur)
+        gain = doubt / (doubt + blur)
+        return Centre(self.mean + gain * shift, (1 - gain) * doubt)
+
+
+def units_in(total: torch.Tensor, noise: float) -> float:
+    """Return about how many units are in a sum. A count that is lost in the noise must not make steps huge."""
+    return max(float(total[-1]), noise, 1e-9) / ONE

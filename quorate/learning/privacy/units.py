@@ -42,6 +42,12 @@ def training_hash(owner: Owner) -> str:
     return digest(canonical([images.contents, images.classes, images.labels.tolist(), list(map(ascii, images.groups))]))
 
 
+def unit_shares(x: torch.Tensor, groups: torch.Tensor | None) -> torch.Tensor:
+    """Each image's share of its unit, (N, 1). x: a row for each image."""
+    ones = x.new_ones(len(x), 1)
+    return ones if groups is None else ones / groups.bincount()[groups, None]
+
+
 def clipped_sum(left: torch.Tensor, right: torch.Tensor, groups: torch.Tensor | None = None) -> torch.Tensor:
     """The sum of each image's outer product, to which no unit adds more than a norm of 1: float64 (A, B).
 

@@ -1,0 +1,263 @@
+"""The solver of `clipped_logistic`. It learns all its settings from noisy sums.
+
+The first rounds find the centre of the features, and the others descend with momentum. No unit adds more than a norm of
+1 to an update, whatever the incoming model is.
+
+Any owners may be in a sum. Each centring round has its own line in the update, so a late update stays out of the next
+one. A late gradient counts like any other. The constants were chosen on other sets than those that the docs report.
+"""
+
+from dataclasses import dataclass, replace
+from math import ceil, inf, sqrt
+
+import torch
+from torch import nn
+from torch.nn import functional
+
+from quorate.compute.tensors import Tensors, below
+from quorate.learning.adapters.linear import LinearHead
+from quorate.learning.method import INNER, NOISE, SOLVER, Client, State
+from quorate.learning.objectives import log_odds
+from quorate.learning.privacy.centring import Centre, units_in
+from quorate.learning.privacy.units import clipped_sum, unit_shares
+from quorate.learning.setting import Setting
+from quorate.schemas.messages import ALL
+from quorate.schemas.objective import PRESENT, UNKNOWN
+from quorate.schemas.privacy import UNIT_CLIP
+
+OFFSETS, CLASSES, GRADIENT, COUNT = "offsets", "classes", "gradient", "count"
+"""The sums. A centring round has the first two, and a later one the others."""
+VELOCITY = "velocity"
+MOST_CENTRING, CENTRING_SHARE = 4, 0.25
+CLASSES_WEIGHT, COUNT_WEIGHT = 0.5, 0.1
+"""The norm that a unit adds to these sums. The other sum of the round gets the rest."""
+BIAS = 0.15
+ALONG = sqrt(1 - BIAS**2)
+"""The weights of the bias and of an offset from the centre, in a row of a gradient."""
+ZERO_SHOT = 0.7
+"""The weight of zero-shot in the first head, per radius: it counts for less where all images look alike."""
+MOMENTUM, DISTANCE, MOST_DISTANCE = 0.4, 100.0, 1000.0
+"""The sum of all step sizes is DISTANCE for 100 units per standard deviation of the whole run's noise."""
+ADJUSTMENT = 1.5
+"""The factor of the log-counts that balance the classes. It is above 1, because clipping favours common classes too."""
+
+
+class WideHead(LinearHead):
+    """A head on the embedding, plus one on the whole feature. Its tensors are those of `logistic`."""
+
+    def __init__(self, setting: Setting) -> None:
+        super().__init__(setting.texts, setting.scale)
+        self.inner_blocks = nn.Module()
+        self.inner_blocks.register_buffer("weight", torch.zeros(len(self.bias), setting.dim + sum(setting.statistics)))
+        self.inner_blocks.register_buffer("bias", torch.zeros(len(self.bias)))
+
+    def forward(self, x: torch.Tensor) -> torch.Tensor:
+        """The embedding and the statistics, each of length 1 -> logits (B, K)."""
+        more = functional.linear(x, self.inner_blocks.get_buffer("weight"), self.inner_blocks.get_buffer("bias"))
+        return super().forward(x[:, : self.weight.shape[1]]) + self.scale * more
+
+
+@dataclass(frozen=True)
+class Solver:
+    """The tensors of a model that only training needs. It adds C numbers of a feature into a point of W numbers.
+
+    columns, places: of these numbers in the feature and in the point, (C,). length: of that sum, about.
+    centre, doubt: as in `Centre`, (W,). units: about how many are in a sum of all owners.
+    shares: of the units that have each class, (K,), if the solver counts them.
+    done, rounds: how many rounds have been merged, and how many there will be. logit_scale: the backbone's.
+    is_new: the head starts as zero-shot. has_labels: an image may have several. is_balanced: the classes are.
+    """
+
+    columns: torch.Tensor
+    places: torch.Tensor
+    length: torch.Tensor
+    centre: torch.Tensor
+    doubt: torch.Tensor
+    units: torch.Tensor
+    shares: torch.Tensor
+    done: torch.Tensor
+    rounds: torch.Tensor
+    logit_scale: torch.Tensor
+    is_new: torch.Tensor
+    has_labels: torch.Tensor
+    is_balanced: torch.Tensor
+
+    @classmethod
+    def of(cls, model: Tensors) -> "Solver":
+        """Read those of a model."""
+        return cls(**below(SOLVER, model))
+
+    def tensors(self) -> Tensors:
+        """Return them as a model has them."""
+        return {SOLVER + name: t for name, t in vars(self).items()}
+
+    @property
+    def centring(self) -> int:
+        """The number of rounds before the descent."""
+        return min(MOST_CENTRING, ceil(CENTRING_SHARE * max(1.0, float(self.rounds))))
+
+    @property
+    def estimate(self) -> Centre:
+        """That of the points' mean."""
+        return Centre(self.centre, self.doubt)
+
+    @property
+    def classes_weight(self) -> float:
+        """The norm that a unit adds to CLASSES. A new head for several labels needs them to start its bias."""
+        return CLASSES_WEIGHT if self.is_balanced or (self.has_labels and self.is_new) else 0.0
+
+    @property
+    def prior(self) -> torch.Tensor:
+        """The logits that the shares of the classes give, (K,)."""
+        return self.shares.logit() if self.has_labels else self.shares.log()
+
+    def points(self, x: torch.Tensor) -> torch.Tensor:
+        """Features (N, D) -> points of length 1, (N, W)."""
+        sums = x.new_zeros(len(x), len(self.centre)).index_add(1, self.places.long(), x[:, self.columns.long()])
+        return functional.normalize(sums, dim=1)
+
+    def step_size(self, noise: float) -> float:
+        """Return the factor of a summed gradient. noise: that in one round's sum."""
+        units, rounds = float(self.units), max(1.0, float(self.rounds))
+        clarity = units * sqrt(rounds) / noise if noise else inf
+        distance: float = min(DISTANCE * (clarity / 100) ** 0.75, MOST_DISTANCE)
+        return distance / max(1, rounds - self.centring) / units
+
+
+def head(setting: Setting) -> nn.Module:
+    """Return the model, which starts as zero-shot."""
+    return WideHead(setting) if setting.statistics else LinearHead(setting.texts, setting.scale)
+
+
+def first_solver(setting: Setting, *, is_balanced: bool) -> Solver:
+    """Return that of version 0. A point is the embedding, followed by the sum of the last two inner blocks' means.
+
+    The noise in a centre grows with its length, so the blocks share their places. One is turned by a place, because
+    both have their largest numbers in the same ones.
+    """
+    e, widths = setting.experiment, [setting.dim, *setting.statistics]
+    embedding, *statistics = torch.split(torch.arange(float(sum(widths))), widths)
+    means = statistics[::2][-2:]
+    places = torch.cat([embedding, *(setting.dim + (mean - mean[0]).roll(turn) for turn, mean in enumerate(means))])
+    centre = Centre.unknown(int(places.max()) + 1)
+    numbers = {
+        "length": sqrt(1 + len(means)),
+        "units": 0,
+        "done": 0,
+        "rounds": min(e.rounds.versions, e.privacy.participations) if e.privacy else e.rounds.versions,
+        "logit_scale": setting.scale,
+        "is_new": not e.start_from,
+        "has_labels": e.objective == "multi_label",
+        "is_balanced": is_balanced,
+    }
+    return Solver(
+        torch.cat([embedding, *means]), places, centre=centre.mean, doubt=centre.doubt,
+        shares=torch.zeros(len(setting.texts) - (e.objective == "multi_label")),
+        **{name: torch.tensor([float(number)]) for name, number in numbers.items()},
+    )  # fmt: skip
+
+
+def form(model: Tensors) -> Tensors:
+    """Return the sums of all rounds. Those that a round does not need are zero, which costs no privacy."""
+    rows, width = len(model["weight"]), len(model[SOLVER + "centre"]) + 1
+    shapes = {OFFSETS: (MOST_CENTRING, width), CLASSES: (rows,), GRADIENT: (rows, width), COUNT: (1,)}
+    return {name: torch.empty(shape, device="meta") for name, shape in shapes.items()}
+
+
+@torch.no_grad()
+def update(client: Client, model: nn.Module) -> Tensors:
+    """Return an owner's sums for the round that the incoming model has reached, in float64."""
+    solver, x, groups = Solver.of(client.incoming), client.train.x, client.groups
+    sums = {name: x.new_zeros(t.shape).double() for name, t in form(client.incoming).items()}
+    points, shares = solver.points(x), unit_shares(x, groups)
+    if solver.done < solver.centring:
+        has, weight = _has(client.train.y, len(solver.shares)), solver.classes_weight
+        sums[OFFSETS][int(solver.done)] = _rest(weight) * clipped_sum(shares, solver.estimate.rows(points), groups)[0]
+        sums[CLASSES][: has.shape[1]] = weight * clipped_sum(shares, has, groups)[0]
+    else:
+        errors, rows = _errors(client, solver, model(x)), ALONG * solver.estimate.offsets(points)
+        gradient = clipped_sum(errors, functional.pad(rows, (0, 1), value=BIAS), groups)
+        sums[GRADIENT][: len(gradient)] = _rest(COUNT_WEIGHT) * gradient
+        sums[COUNT] += COUNT_WEIGHT * (len(x) if groups is None else len(groups.unique()))
+    return sums
+
+
+def _rest(weight: float) -> float:
+    """What a unit may add to one sum, if it adds this norm to another."""
+    return sqrt(1 - weight**2)
+
+
+def _has(y: torch.Tensor, classes: int) -> torch.Tensor:
+    """1 for each class of an image, and else 0: (N, K)."""
+    return (functional.one_hot(y, classes) if y.dim() == 1 else y == PRESENT).float()
+
+
+def _errors(client: Client, solver: Solver, logits: torch.Tensor) -> torch.Tensor:
+    """The gradient of each image's loss by its logits, in clipping norms: (N, K).
+
+    Logit adjustment balances the classes (Menon et al., arXiv 2007.07314). Weights would waste signal.
+    """
+    privacy, y = client.setting.experiment.privacy, client.train.y
+    adjustment = ADJUSTMENT * solver.prior if solver.is_balanced else 0.0
+    if y.dim() == 1:
+        errors = (logits + adjustment).softmax(dim=1) - _has(y, logits.shape[1])
+    else:
+        errors = ((log_odds(logits) + adjustment).sigmoid() - _has(y, y.shape[1])) * (y.int() != UNKNOWN)
+    return errors / (privacy.clip if privacy else UNIT_CLIP)
+
+
+def merge(state: State, sums: Tensors, step: float) -> State:
+    """Return the state after a round. step: a factor for the step size."""
+    model, server, sums = state.tensors[ALL], state.server, {name: t.float() for name, t in sums.items()}
+    solver, noise = Solver.of(model), float(sums.get(NOISE, 0.0))
+    if solver.done < solver.centring:
+        solver = _centred(solver, sums, noise)
+    else:
+        more = (sums[COUNT] - 2 * noise) / COUNT_WEIGHT  # an owner that came late must not make the steps too long
+        solver = replace(solver, units=solver.units.maximum(more))
+        server = {VELOCITY: MOMENTUM * server.get(VELOCITY, 0.0) + (1 - MOMENTUM) * _gradient(solver, sums[GRADIENT])}
+        model = _moved(model, solver, -step * solver.step_size(noise) * server[VELOCITY])
+    solver = replace(solver, done=solver.done + 1)
+    if solver.done == solver.centring and solver.is_new:
+        model = model | _first_head(model["weight"], solver)
+    return replace(state, tensors={ALL: model | solver.tensors()}, server=server)
+
+
+def _centred(solver: Solver, sums: Tensors, noise: float) -> Solver:
+    rest, weight = _rest(solver.classes_weight), solver.classes_weight
+    total = sums[OFFSETS][int(solver.done)] / rest
+    centre, units = solver.estimate.moved(total, noise / rest), max(units_in(total, noise / rest), 1.0)
+    solver = replace(solver, centre=centre.mean, doubt=centre.doubt, units=solver.units.clamp(min=units))
+    if not weight:
+        return solver
+    shares = solver.shares + sums[CLASSES][: len(solver.shares)] / (weight * units * solver.centring)
+    if solver.done + 1 == solver.centring:  # a share that is lost in the noise must not make its logit huge
+        least = min(max(noise / weight / sqrt(solver.centring), 1.0) / units, 0.5)
+        shares = shares.clamp(least, 1 - least)
+    return replace(solver, shares=shares)
+
+
+def _first_head(texts: torch.Tensor, solver: Solver) -> Tensors:
+    """Zero-shot on centred features."""
+    weight = ZERO_SHOT * solver.estimate.radius * texts
+    bias = -solver.length * weight @ solver.centre[: weight.shape[1]]
+    if solver.has_labels and not solver.is_balanced:
+        bias[:-1] += solver.prior / solver.logit_scale
+    return {"weight": weight, "bias": bias}
+
+
+def _gradient(solver: Solver, total: torch.Tensor) -> torch.Tensor:
+    """Without what can only be noise: the row of the neutral text, or what all classes share."""
+    return functional.pad(total[:-1], (0, 0, 0, 1)) if solver.has_labels else total - total.mean(dim=0)
+
+
+def _moved(model: Tensors, solver: Solver, step: torch.Tensor) -> Tensors:
+    """Add a step (K, W + 1) on the rows. The head on the embedding stays centred, because it may be used alone."""
+    step, dim = step / solver.logit_scale, model["weight"].shape[1]
+    on_points = ALONG * step[:, :-1] / solver.estimate.radius
+    weight, shifts = on_points[:, solver.places.long()] / solver.length, on_points * solver.centre
+    changes = {"weight": weight[:, :dim], "bias": BIAS * step[:, -1] - shifts[:, :dim].sum(dim=1)}
+    if INNER + "weight" in model:
+        inner = torch.zeros_like(model[INNER + "weight"]).index_copy(1, solver.columns[dim:].long(), weight[:, dim:])
+        changes |= {INNER + "weight": inner, INNER + "bias": -shifts[:, dim:].sum(dim=1)}
+    return model | {name: model[name] + change for name, change in changes.items()}

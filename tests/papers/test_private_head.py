@@ -1,0 +1,182 @@
+"""The private head, and the intervals of noisy counts."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+import torch
+from torch.nn import functional
+
+from quorate.compute.tensors import flatten, generator, omit
+from quorate.learning.method import NOISE, SOLVER, Client, Examples, Sum
+from quorate.learning.methods.clipped_logistic import ClippedLogistic
+from quorate.learning.objectives import log_odds
+from quorate.learning.privacy.centring import ALONG, ONE, Centre
+from quorate.learning.privacy.units import clipped_sum
+from quorate.learning.setting import Setting
+from quorate.schemas.errors import Refused
+from quorate.schemas.objective import UNKNOWN
+from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores
+from quorate.workers.privacy.noisy_counts import ExactCounts
+from tests.support.toys import experiment
+
+WIDTH, ROUNDS = 8, 20
+MADE = experiment(
+    sites=["a"], rounds={"versions": ROUNDS}, privacy={"epsilon": 3, "unit": "image", "participations": ROUNDS}
+)
+SETTING = Setting(MADE, ("a", "b"), torch.eye(WIDTH)[[0, 0]], 10.0, WIDTH, "", statistics=(WIDTH,) * 6)
+LABELS = replace(
+    SETTING, experiment=MADE.model_copy(update={"objective": "multi_label"}), texts=torch.eye(WIDTH)[[0, 0, 0]]
+)
+
+
+def examples(part, every=2, gap=0.6):
+    """Only one of the seven parts of a feature tells the classes apart."""
+    x, y = 1 + 0.1 * torch.randn(600, 7, WIDTH, generator=generator(0)), (torch.arange(600) % every == 0).long()
+    x[:, part, 1] += gap * y
+    return Examples(functional.normalize(x, dim=2).flatten(1), y)
+
+
+def labelled():
+    """Half of the images have the first label, and a tenth the second. A third of those that do hide it."""
+    x, numbers = 1 + 0.1 * torch.randn(600, 7, WIDTH, generator=generator(0)), torch.arange(600)
+    has = torch.stack([numbers % 2 == 0, numbers % 10 == 1], dim=1)
+    x[:, 0, 1:3] += 0.6 * has
+    y = has.to(torch.int8)
+    y[numbers % 3 > 0, 1] = UNKNOWN
+    return Examples(functional.normalize(x, dim=2).flatten(1), y), has
+
+
+def trained(own, noise, of=SETTING, start=None, members=None, **params):
+    """Return the method and each version. members: for a round, each owner's examples and how late its update is."""
+    method, draw = ClippedLogistic(ClippedLogistic.Params(**params)), generator(1)
+    first = method.init(of)
+    states = [replace(first, tensors={"all": first.tensors["all"] | (start or {})})]
+    for base in range(ROUNDS):
+        sums = Sum()
+        for some, late in members(base) if members else [(own, 0)]:
+            update = method.train(Client("a", base, of, states[-1 - late].tensors["all"], some, some))
+            sums.add("a", update.tensors, 1, 1)
+        noised = {name: t + noise * torch.randn(t.shape, generator=draw) for name, t in sums.result().items()}
+        states.append(method.merge(states[-1], {"all": noised | {NOISE: torch.tensor(noise)}}, 1))
+    return method, [state.tensors["all"] for state in states]
+
+
+def right(model, own):
+    return (model(own.x).argmax(dim=1) == own.y).float()
+
+
+@pytest.mark.parametrize("noise", [0.0, 4.0])
+@pytest.mark.parametrize("part", [0, 3, 5])
+def test_it_reads_the_embedding_and_the_means_of_two_inner_blocks(noise, part):
+    method, models = trained(own := examples(part), noise)
+    assert right(method.restore(SETTING, "all", models[-1]), own).mean() > 0.95
+
+
+def test_the_head_on_the_embedding_works_without_the_inner_blocks():
+    method, models = trained(own := examples(part=0), 4.0)
+    alone = method.restore(replace(SETTING, statistics=()), "all", omit(models[-1], "inner_blocks."))
+    assert right(alone, Examples(own.x[:, :WIDTH], own.y)).mean() > 0.95
+
+
+def test_the_centre_weighs_each_number_of_a_sum_by_its_noise():
+    # 100 units, and noise that gives each mean a variance of 0.01. The doubt is 0.4 / 40 = 0.01, so the gain is a half.
+    # The shift of 0.8 surprises: its doubt becomes 0.64 - 14 * 0.01 = 0.5, and its gain 0.5 / 0.51.
+    total = torch.tensor([80 * ALONG, 10 * ALONG, *[0] * 38, 100 * ONE])
+    moved = Centre.unknown(40).moved(total, 10 * ALONG)
+    assert moved.mean.tolist() == pytest.approx([0.8 * 0.5 / 0.51, 0.05, *[0] * 38], rel=1e-5)
+    assert moved.doubt.tolist() == pytest.approx([0.5 * 0.01 / 0.51, *[0.005] * 39], rel=1e-4)
+
+
+def test_late_updates_do_not_move_the_centre():
+    own, other = examples(part=0), Examples(-examples(part=0).x, examples(part=0).y)
+    _, alone = trained(own, 0.0)
+    _, both = trained(own, 0.0, members=lambda base: [(own, 0), *[(other, 1)] * (base > 0)])
+    assert torch.equal(alone[-1]["solver.centre"], both[-1]["solver.centre"])
+
+
+SCHEDULES = {
+    "slow": lambda base, few, many: [(few, 0), *[(many, 1)] * (base % 2)],
+    "slower": lambda base, few, many: [(few, 0), *[(many, 3)] * (base % 4 == 3)],
+    "dies": lambda base, few, many: [(few, 0), *[(many, 0)] * (base < 10)],
+    "comes late": lambda base, few, many: [(few, 0), *[(many, 0)] * (base >= 8)],
+}
+
+
+@pytest.mark.parametrize("noise", [0.0, 1.0])
+@pytest.mark.parametrize("schedule", SCHEDULES)
+def test_any_owners_may_be_in_a_sum(schedule, noise):
+    own = examples(part=0, gap=0.3)
+    few, many = own.select(torch.arange(60)), own.select(torch.arange(60, 600))
+    method, with_all = trained(own, noise)
+    _, models = trained(own, noise, members=lambda base: SCHEDULES[schedule](base, few, many))
+    best, found = (right(method.restore(SETTING, "all", run[-1]), own).mean() for run in (with_all, models))
+    assert found > best - 0.03 > 0.85
+    assert float(models[-1]["solver.units"]) == pytest.approx(600, rel=0.05)
+
+
+@pytest.mark.parametrize("weight", ["none", "balanced"])
+def test_it_learns_several_labels_and_takes_no_unknown_one_as_absent(weight):
+    own, has = labelled()
+    method, models = trained(own, 2.0, of=LABELS, class_weight=weight)
+    said = log_odds(method.restore(LABELS, "all", models[-1])(own.x)) > 0
+    assert (said == has).float().mean(dim=0).min() > 0.95 and said[has[:, 1], 1].float().mean() > 0.9
+
+
+def test_an_earlier_model_is_kept_while_the_centre_is_found():
+    method, first = trained(own := examples(part=5), 4.0)
+    start, later = omit(first[-1], SOLVER), replace(SETTING, experiment=MADE.model_copy(update={"start_from": "run"}))
+    _, models = trained(own, 4.0, of=later, start=start)
+    assert all(torch.equal(models[4][name], t) for name, t in start.items())
+    assert min(right(method.restore(later, "all", model), own).mean() for model in models) > 0.95
+
+
+def test_balanced_classes_find_a_rare_one():
+    own, recall = examples(part=0, every=20, gap=0.15), {}
+    for weight in "none", "balanced":
+        method, models = trained(own, 6.0, class_weight=weight)
+        recall[weight] = right(method.restore(SETTING, "all", models[-1]), own)[own.y == 1].mean()
+    assert recall["none"] < 0.3 and recall["balanced"] > 0.6
+
+
+@pytest.mark.parametrize("size", [1, 30])
+@pytest.mark.parametrize("of", [SETTING, LABELS], ids=["classes", "labels"])
+def test_no_unit_moves_a_sum_by_more_than_1_whatever_the_model(size, of):
+    own = labelled()[0] if of is LABELS else examples(part=3)
+    method, models = trained(own, 4.0, of=of, class_weight="balanced")
+
+    def update(model, start):
+        some, groups = Examples(own.x[start:60], own.y[start:60]), torch.arange(60 - start) // size
+        client = Client("a", 0, of, model, some, some, groups=groups if size > 1 else None)
+        return flatten(method.train(client).tensors)
+
+    names = ("solver.centre", "solver.doubt", "solver.shares", "solver.is_balanced", "solver.has_labels", "bias")
+    changes = [{name: torch.full_like(models[0][name], value)} for name in names for value in (0, -50, torch.nan)]
+    for model in models[0], models[3], models[4]:
+        moves = [(update(model | more, 0) - update(model | more, size)).norm() for more in [{}, *changes]]
+        assert all(move <= 1 + 1e-9 for move in moves) and max(moves) > 0.7
+    assert max(moves) > 0.99
+
+
+def test_counts_get_the_noise_that_they_state():
+    sent = ExactCounts(torch.zeros(4), torch.zeros(4000)).noised(3.0, per_class=True)
+    assert sent.noise == pytest.approx(3 * 2**0.5) and np.std(sent.classes) == pytest.approx(sent.noise, rel=0.07)
+
+
+@pytest.mark.parametrize(("images", "noise"), [(30, 3.4), (90, 3.4), (90, 10), (2000, 3.4)])
+def test_the_intervals_cover_the_images_and_the_noise(images, noise):
+    draw, covered = np.random.default_rng(0), []
+    for _ in range(300):
+        cells = draw.multinomial(images, [0.15, 0.05, 0.3, 0.5]) + draw.normal(0, noise, 4)
+        found = NoisyScores.of({"a": NoisyCounts(outcomes=tuple(cells), noise=noise)}, ())
+        covered.append((found.accuracy.low <= 0.8 <= found.accuracy.high, abs(found.gain - 0.25) <= found.margin))
+    assert all(0.92 <= share < 0.999 for share in np.mean(covered, axis=0))
+
+
+def test_a_model_of_another_form_is_refused_because_broadcasting_would_undo_the_clipping():
+    method, models = trained(own := examples(part=0), 4.0)
+    hostile = models[-1] | {"solver.columns": models[-1]["solver.columns"][None]}
+    with pytest.raises(Refused, match="form of version 0"):
+        method.train(Client("a", 0, SETTING, hostile, own, own))
+    with pytest.raises(ValueError, match="one row"):
+        clipped_sum(torch.ones(3, 3), torch.ones(3, 1, 3))
