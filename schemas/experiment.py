@@ -350,6 +350,12 @@ class Experiment(Frozen):  # noqa: PLW1641  its parameters are dicts, so it has 
         return self.privacy if self.privacy and self.privacy.is_per_unit else None
 
     @property
+    def makes_personal_models(self) -> bool:
+        """Whether owners adapt the last version. A site always does with noise, which costs it accuracy at home."""
+        is_noisy_site = bool(self.sites and self.unit_privacy) and self.objective != "captions"
+        return self.evaluate.personal or (is_noisy_site and not self.evaluate.all_images)
+
+    @property
     def has_only_noise(self) -> bool:
         """Whether each owner adds all the noise for its patients or images, so that no update needs another one."""
         return bool(self.unit_privacy and not self.secure_aggregation)

@@ -28,6 +28,7 @@ from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, SettingsError
 from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.short_names import owner_id
+from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.site_file import site_here, waiting_hint
@@ -44,6 +45,7 @@ class Wanted:
     """A name, and all options that choose a model. They are those of `quorate.load`.
 
     plugins: those from outside of Quorate that may be loaded; None allows all.
+    is_implied: nobody has named the client (see `with_own_model`), so no export may hold its model.
     """
 
     run: str
@@ -55,6 +57,7 @@ class Wanted:
     group: str | None = None
     weights: Path | None = None
     plugins: Collection[str] | None = ()
+    is_implied: bool = False
 
 
 Place = Callable[[Wanted], Path | Snapshot | None]
@@ -73,6 +76,19 @@ def find_model(
     if found := search(wanted, base, places, needs_run=needs_run):
         return found
     raise _not_found(wanted, base)
+
+
+def with_own_model(wanted: Wanted) -> Wanted:
+    """Return what a site predicts with after a private run: the personal model of its only owner. Raises ConfigError.
+
+    The variant ALL names the joint model there. Anything else that is wanted stays as it is.
+    """
+    plain = _without_suffix(wanted)
+    site = None if plain.client or plain.best or plain.error_rate or search(wanted) else site_here(wanted.site)
+    owner = site and KeptResults(site.private).predicting_owner(_run_name(plain.run), plain.version)
+    if not owner or wanted.group not in (None, ALL):
+        return wanted
+    return replace(wanted, group=None) if wanted.group else replace(wanted, client=owner, is_implied=True)
 
 
 def search(

@@ -23,7 +23,7 @@ from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.journal import read_journal, read_short_names
-from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.orchestrator.storage.model_lookup import Wanted, with_own_model
 from quorate.reports import comparison
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
@@ -137,16 +137,19 @@ def load(
     group, client: other names for `variant` and `owner`.
 
     With `variant="visitors"`, the result predicts with that model, but its scores are still those of the main model.
+    After a private run, a site predicts with its personal model, and `variant="all"` takes the joint one. An export has
+    the personal model only if you name the owner.
 
     Raises ConfigError if there is no such model, or if the name stands for two different ones.
     """
     logs.set_up_library()
     group, client = _either(variant=variant, group=group), _either(owner=owner, client=client)
     path, kept = (None if file is None else Path(file).expanduser() for file in (weights, site))
-    found = _find(Wanted(str(run), version, best, client, kept, error_rate, group, path, plugins))
+    wanted = with_own_model(Wanted(str(run), version, best, client, kept, error_rate, group, path, plugins))
     return Result(
-        found.file, group=group, client=client, weights=path, plugins=plugins, site=kept, error_rate=error_rate
-    )
+        _find(wanted).file, group=wanted.group, client=wanted.client, weights=path, plugins=plugins, site=kept,
+        error_rate=error_rate, is_implied=wanted.is_implied,
+    )  # fmt: skip
 
 
 def _find(wanted: Wanted) -> Found:
@@ -230,7 +233,7 @@ def evaluate(
     choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
     site = model._wanted.site if isinstance(model, Result) else None
     with standard_settings(), ExitStack() as stack:
-        models = _compared(_opened(model, stack), against, stack)
+        models = _compared(_opened(model, stack, as_predicting=True), against, stack)
         found = evaluation.evaluate(models, _labelled(images), choices, [by] if isinstance(by, str) else by, site)
     if html is not None:
         evaluation.write_page(shortened(found, read_short_names(models[0].file.parent)), Path(html).expanduser())
@@ -288,10 +291,15 @@ def _labelled(images: object) -> Path:
     return Path(images)
 
 
-def _opened(model: str | Path | Result, stack: ExitStack, check: "Check | None" = None) -> "Opened":
+def _opened(
+    model: str | Path | Result, stack: ExitStack, check: "Check | None" = None, *, as_predicting: bool = False
+) -> "Opened":
     from quorate.use.open_model import open_model  # noqa: PLC0415
 
-    return model._opened if isinstance(model, Result) else stack.enter_context(open_model(Wanted(str(model)), check))
+    if isinstance(model, Result):
+        return model._opened
+    wanted = Wanted(str(model))
+    return stack.enter_context(open_model(with_own_model(wanted) if as_predicting else wanted, check))
 
 
 def _compared(first: "Opened", against: str | Path | Result | None, stack: ExitStack) -> "list[Opened]":

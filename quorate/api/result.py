@@ -67,11 +67,15 @@ class Result:
         best: bool = False,
         site: Path | None = None,
         error_rate: float | None = None,
+        is_implied: bool = False,
     ) -> None:
-        """folder: or an adapter file. The others are those of `quorate.load`; plugins None: all may be loaded."""
+        """folder: or an adapter file. The others are those of `quorate.load`; plugins None: all may be loaded.
+
+        is_implied: the client is the site's own, and nobody has named it. An export then has the joint model.
+        """
         path = folder.absolute()
         self._file = run_folder.best_in(path) if best else run_folder.adapter_in(path) or path / run_folder.ADAPTER
-        self._wanted = Wanted(str(path), None, best, client, site, error_rate, group, weights, plugins)
+        self._wanted = Wanted(str(path), None, best, client, site, error_rate, group, weights, plugins, is_implied)
         self.folder, self.is_best = self._file.parent, self._file.name == run_folder.BEST
         self._stored = self._read_stored()
         self._journal = read_journal(self.folder) if self._has_scores else []

@@ -19,7 +19,7 @@ from quorate.infra.disk.file_status import is_dir
 from quorate.infra.terminal import formatting
 from quorate.infra.terminal.formatting import print_error, print_warning
 from quorate.orchestrator.storage.journal import read_short_names
-from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.orchestrator.storage.model_lookup import Wanted, with_own_model
 from quorate.reports import retrieval_evaluation
 from quorate.reports._evaluation_text import AnyEvaluation, next_step, print_ending, print_evaluation, result
 from quorate.schemas.errors import ConfigError
@@ -139,7 +139,7 @@ def _evaluated(
     other, group, client = map(options.pop, ("against", "against_group", "against_client"))
     wanted = Wanted(model, **options)
     with ExitStack() as stack:
-        models = [stack.enter_context(opened_model(wanted))]
+        models = [stack.enter_context(opened_model(with_own_model(wanted)))]
         if other:
             second = replace(wanted, run=other, group=group, client=client, best=False, version=None)
             models.append(stack.enter_context(opened_model(second, against=models[0])))

@@ -14,7 +14,7 @@ from quorate.cli.result_options import MODEL, MODEL_NAME, check_page, opened_mod
 from quorate.infra import logs
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.infra.terminal import pipes
-from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.orchestrator.storage.model_lookup import Wanted, with_own_model
 from quorate.use.predicting.given_images import MAX_NAMED, WIDEST_PATH, GivenImages
 
 __all__ = ["MAX_NAMED", "WIDEST_PATH", "predict"]
@@ -65,6 +65,7 @@ def predict(
     A multi-label model prints all labels above their thresholds (or else 50 %), also beyond --top.
     With one class and evaluate.thresholds, each line also has the classes that are above theirs.
     A line ends with [unfamiliar] or [unsure] if the model flags the image.
+    After a private run, a site uses its personal model; --variant all takes the joint one.
     The exit code is 1 if an image cannot be read.
     """
     _check_options(as_json=as_json, as_csv=as_csv, per=per, table=table, maps=maps)
@@ -75,7 +76,7 @@ def predict(
     files = GivenImages(images)
     width = files.width()
     group_of = grouping(files, per, table, path_column, encoding) if per else None
-    with opened_model(Wanted(adapter, **choice), verbose=verbose) as opened:
+    with opened_model(with_own_model(Wanted(adapter, **choice)), verbose=verbose) as opened:
         model = opened.classifier.among(texts)
     from quorate.use.predicting.maps_page import writing_maps  # noqa: PLC0415
     from quorate.use.predicting.ranking import has_labels  # noqa: PLC0415

@@ -189,7 +189,8 @@ class SiteNews:
             if results.versions(run) and (version := results.current(run)):
                 rows = list(run_scores(results, run))
                 command = _command(results, run, version, rows)
-                return f" {subject or f'Version {version}'} is here{_score(rows)}. Next: " + command
+                personal = _personal_score(rows, is_used=bool(results.predicting_owner(run)))
+                return f" {subject or f'Version {version}'} is here{_score(rows)}{personal}. Next: " + command
         return ""
 
     def _read_told(self) -> dict[str, Told] | None:
@@ -216,6 +217,15 @@ def _score(rows: list[dict[str, Any]]) -> str:
     whose = f" (mean of {counted(len(scores), 'owner')})" if len(scores) > 1 else ""
     zero_shot = f", against {percent(fmean(before))} zero-shot" if len(before) == len(scores) else ""
     return f": {scores[0].measure} {percent(trained)} on this site's images{whose}{zero_shot}"
+
+
+def _personal_score(rows: list[dict[str, Any]], *, is_used: bool) -> str:
+    """The same for the personal models. is_used: `predict` takes that of the site's only owner."""
+    scores = [found.personal for found in map(main_scores, rows) if found.personal is not None]
+    if not scores:
+        return ""
+    models = "personal models have" if len(scores) > 1 else "personal model has"
+    return f". Its {models} {percent(fmean(scores))}" + (", and predicts here" if is_used else "")
 
 
 def _command(results: KeptResults, run: str, version: int, rows: list[dict[str, Any]]) -> str:

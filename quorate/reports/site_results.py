@@ -64,11 +64,12 @@ def run_scores(results: KeptResults, run: str) -> Iterator[dict[str, Any]]:
 
 
 class MainScores(NamedTuple):
-    """An owner's scores in the measure of its run, before and after the training."""
+    """An owner's scores in the measure of its run, before and after the training, and with its personal model."""
 
     measure: str
     zero_shot: float | None
     trained: float | None
+    personal: float | None = None
 
 
 def main_scores(row: Mapping[str, Any]) -> MainScores:
@@ -78,7 +79,7 @@ def main_scores(row: Mapping[str, Any]) -> MainScores:
         measure, scores = "mean AUC", row["auc"]
     elif "retrieval" in row:
         measure, scores = "mean recall", _mean_recalls(Recalls(**row["retrieval"]))
-    return MainScores(measure, scores["zero_shot"], scores["joint"])
+    return MainScores(measure, scores["zero_shot"], scores["joint"], scores.get("personal"))
 
 
 def _is_personal(experiment: Experiment, result: ClientResult) -> bool:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from quorate.compute.tensors import Tensors, prefixed, unpack
+from quorate.compute.tensors import Tensors, omit, prefixed, unpack
 from quorate.infra import settings
 from quorate.infra.disk import files
 from quorate.infra.disk.file_status import is_file, matching
@@ -14,6 +14,7 @@ from quorate.infra.object_store.blobs import BlobStore, verified
 from quorate.infra.plugins import plugin_class
 from quorate.infra.runtime import connect_blobs
 from quorate.infra.terminal.formatting import listed
+from quorate.learning.inference._familiar import UNFAMILIAR_FROM
 from quorate.learning.inference.adapter_file import Adapter, by_group, of_group
 from quorate.learning.linear.personal_model import folder_name
 from quorate.learning.method import Method
@@ -223,8 +224,10 @@ def personal_adapters(
 
 
 def _personal(adapter: Adapter, client: str, state: Tensors, prefix: str = PRIVATE) -> Adapter:
-    own = adapter.with_tensors(adapter.tensors | prefixed(prefix, state), client=client)
+    own = adapter.with_tensors(adapter.tensors | prefixed(prefix, omit(state, UNFAMILIAR_FROM)), client=client)
     if prefix == PERSONAL:  # only the distances do not depend on the joint model's probabilities
-        doubt = adapter.facts.doubt
+        doubt = (
+            Doubt(unfamiliar_from=float(state[UNFAMILIAR_FROM])) if UNFAMILIAR_FROM in state else adapter.facts.doubt
+        )
         own = own.with_facts(thresholds=(), doubt=doubt and Doubt(unfamiliar_from=doubt.unfamiliar_from))
     return _on_its_backbone(own)

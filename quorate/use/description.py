@@ -78,8 +78,9 @@ class Source:
 
     @property
     def adapts(self) -> bool:
-        """Whether the run has `evaluate.personal`."""
-        return bool(self.started.experiment.get("evaluate", {}).get("personal"))
+        """Whether the run has `evaluate.personal`, or is a private one at a site."""
+        is_private_copy = self.started.site and self.started.experiment.get("privacy")
+        return bool(is_private_copy or self.started.experiment.get("evaluate", {}).get("personal"))
 
 
 def describe(adapter: Adapter, source: Source) -> Description | None:
@@ -94,6 +95,8 @@ def describe(adapter: Adapter, source: Source) -> Description | None:
 def note_on(adapter: Adapter, source: Source, description: Description) -> str:
     """Return the description in a line, with the way to the owners' models if the run's result is about those."""
     facts, gist = adapter.facts, f"this is {description.model}"
+    if source.wanted.is_implied:
+        return Background(f"{description}; " + Flag("variant", ALL) + " takes the joint model", gist)
     if facts.client or (facts.group and description.is_scored):
         return Background(str(description), gist)
     if facts.group or has_personal_models(facts.method.name, source.wanted.plugins):

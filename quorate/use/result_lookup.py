@@ -10,10 +10,13 @@ from quorate.infra.disk import files
 from quorate.infra.disk.file_status import is_dir
 from quorate.orchestrator.outcome.summary import build_report
 from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage.journal import read_beginning, read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted, find_model
 from quorate.orchestrator.storage.snapshots import Snapshot
 from quorate.schemas.background import Background
+from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.from_events.evaluations import EarlyStart
+from quorate.schemas.run_records import Event
 
 
 @dataclass(frozen=True)
@@ -44,6 +47,30 @@ def find_result(wanted: Wanted, parent: Path = run_folder.FOLDER, *, needs_run: 
     return Found(str(found))
 
 
+def without_own_figures(file: Path, parent: Path) -> Path:
+    """Return the adapter file of a site's copy of a private run, written anew without all that the site has measured.
+
+    Any other file is returned as it is. parent: where the new folder is made. Raises ConfigError, OSError.
+    """
+    from quorate.learning.inference.adapter_file import by_group  # noqa: PLC0415
+
+    started = first(read_beginning(file.parent), StartedEvent)
+    if not (started.site and started.experiment.get("privacy") and run_folder.is_of_run_folder(file)):
+        return file
+    adapter = run_folder.checked_adapter(file)
+    events = [_without_counts(event) for event in read_journal(file.parent) if event.event != "evaluated"]
+    models = {adapter.facts.group or group: tensors for group, tensors in by_group(adapter).items()}
+    return _written(Snapshot(adapter.facts.run, events, models, adapter.facts.groups), parent).file
+
+
+def _without_counts(event: Event) -> Event:
+    if event.event != "described":
+        return event
+    clients = {name: {"uncounted": True} for name in event.facts["clients"]}
+    public = {name: event.facts[name] for name in ("classes", "fingerprint", "held_out")}
+    return event.model_copy(update={"facts": public | {"clients": clients}})
+
+
 def _written(snapshot: Snapshot, parent: Path) -> Found:
     folder, facts = snapshot.write(parent)
     report = build_report(snapshot.run, snapshot.events, facts.sha256)
@@ -51,6 +78,7 @@ def _written(snapshot: Snapshot, parent: Path) -> Found:
     more = "" if facts.early or snapshot.has_ended else "; later ones may follow"
     using = f"using version {snapshot.version} of run {snapshot.run}"
     gist = f"{using}{more}"
-    if facts.doubt and facts.doubt.calibrating and EarlyStart(snapshot.events).is_own_copy:
+    is_private = first(snapshot.events, StartedEvent).experiment.get("privacy")  # only sites calibrate it
+    if facts.doubt and facts.doubt.calibrating and EarlyStart(snapshot.events).is_own_copy and not is_private:
         more += "; it is calibrated on this site's images alone, so its probabilities may differ from the coordinator's"
     return Found(str(folder), note=Background(f"{using}, {snapshot.source}{more}", gist))

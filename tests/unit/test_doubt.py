@@ -31,7 +31,7 @@ from quorate.schemas.run_records import Event, OpenTask
 from quorate.schemas.scores import _doubt
 from quorate.schemas.scores._doubt import Confidence, Doubt, Margins, PooledDoubt
 from quorate.use.export import _card_limits
-from quorate.workers.scoring._doubt_sums import _bins, _margins
+from quorate.workers.scoring._doubt_sums import _margins, in_bins
 from quorate.workers.scoring.owner_scores import Scored
 from quorate.workers.scoring.scorer import Scorer
 
@@ -174,7 +174,7 @@ def outline_of(x):
 
 def test_other_images_are_unfamiliar_and_few_own_ones_are():
     distance = distance_of(outline_of(features(300, 0)), [300])
-    first = _doubt.first_unfamiliar_bin(_bins(distance(features(1000, 1))))
+    first = _doubt.first_unfamiliar_bin(in_bins(distance(features(1000, 1))))
     flags = Flags(Doubt(unfamiliar_from=_doubt.lower_edge(first)), distance)
     own, others = (flags(x, None)["unfamiliar"].float().mean() for x in (features(4000, 2), features(200, 3, centre=1)))
     assert 0 < own <= 0.02 and others > 0.95

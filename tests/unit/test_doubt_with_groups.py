@@ -20,7 +20,7 @@ from quorate.schemas.run_records import Event, OpenTask
 from quorate.schemas.scores import _doubt
 from quorate.schemas.scores._doubt import PooledDoubt
 from quorate.use.scoring.scores import Answers, calibration, scores
-from quorate.workers.scoring._doubt_sums import _bins, _pooled
+from quorate.workers.scoring._doubt_sums import _pooled, in_bins
 from quorate.workers.scoring._pairing import grouped_pairs
 from quorate.workers.scoring.owner_scores import Evaluation, Scored
 
@@ -106,7 +106,7 @@ def false_flags(patients, sizes, *, runs, counts_patients=True):
     for seed in range(runs):
         val = frames(patients, sizes, seed)
         counts = (grouped_pairs(val.units), len(val.y) - patients) if counts_patients else ()
-        edges.append(_doubt.lower_edge(_doubt.first_unfamiliar_bin(_bins(val._distances), *counts)))
+        edges.append(_doubt.lower_edge(_doubt.first_unfamiliar_bin(in_bins(val._distances), *counts)))
     return float(torch.special.ndtr(-torch.tensor(edges).log()).mean())
 
 

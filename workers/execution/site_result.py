@@ -8,25 +8,31 @@ from typing import Any
 import structlog
 
 from quorate import __version__
+from quorate.compute.device import CPU
 from quorate.compute.tensors import Tensors, pack, prefixed
 from quorate.data.splitting.owners import Owner, read_images
 from quorate.data.splitting.split_gaps import site_test
+from quorate.infra.disk.file_status import exists
 from quorate.infra.plugins import load
 from quorate.infra.queues.bus import delivery_id
 from quorate.learning.linear.personal_model import folder_name
+from quorate.learning.opening import load_method
 from quorate.learning.pipeline import of_method
 from quorate.schemas.base import digest
 from quorate.schemas.delivery import as_result
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, DataError
 from quorate.schemas.experiment import Setting
-from quorate.schemas.messages import ClientResult, Header, Split, Task
+from quorate.schemas.messages import ClientResult, ClientSlot, Header, Split, Task
 from quorate.schemas.names import unknown_names
 from quorate.schemas.site_records import KeptEvaluation
 from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.execution.resources import MAX_LOGGED, Resources
 from quorate.workers.execution.site import Site, shared_domains
+from quorate.workers.execution.task_inputs import TaskInputs
+from quorate.workers.governance._run_files import split_record
 from quorate.workers.governance.kept_results import FACTS, MODEL, PERSONAL, PRIVATE, KeptResults, worth_keeping
 from quorate.workers.governance.ledger import Ledger
+from quorate.workers.scoring.evaluator import Evaluator
 
 log = structlog.get_logger()
 
@@ -54,8 +60,9 @@ def keep_result(task: Task, resources: Resources, results: Sequence[ClientResult
 
 
 def keep_delivered(task: Task, resources: Resources, site: Site) -> None:
-    """Keep the model of a finished run, unless the site has it, and warn if it does not fit. Opens no image.
+    """Keep the model of a finished run, unless the site has it, and warn if it does not fit.
 
+    It opens images only to make the personal models of a private run that the site has taken part in.
     Raises StoreError, BlobError, and ConfigError if the site does not allow the plugins that the model needs.
     """
     setting = resources.read_setting(task.setting)
@@ -63,12 +70,28 @@ def keep_delivered(task: Task, resources: Resources, site: Site) -> None:
     backbone = resources.features(setting.experiment.model.backbone).backbone
     if not _has_model(task, resources, site):
         _keep(task, resources, site, (), clients={site.name: Split()}, held_out={}, domains={})
+        if setting.experiment.unit_privacy and exists(split_record(site.data.private, task.run)):
+            _evaluate_here(task, resources, site)
     log.info("kept the model of a run that has finished without this site", version=task.base)
     if backbone.fingerprint != setting.fingerprint:
         log.warning("the model needs another backbone than the one here", hint="install the weights of the other sites")
     if unknown := _unknown_classes(setting, site, resources):
         hint = "rename them with `classes` under data.params in site.yaml, or ask for a new run"
         log.warning("the model never predicts some classes of this site", classes=unknown[:MAX_LOGGED], hint=hint)
+
+
+def _evaluate_here(task: Task, resources: Resources, site: Site) -> None:
+    """Make up for the last evaluation, which the site has missed. Its results are only kept."""
+    try:
+        owners, setting = resources.owners_in(task), resources.setting(task.setting)
+        own = task.model_copy(update={"clients": tuple(ClientSlot(client=name) for name in owners.clients)})
+        method, model = load_method(setting.experiment, resources.allowed), resources.model(task.inputs["model"])
+        private = PrivateFiles(site.data.private, site.data.keep_days)
+        inputs = TaskInputs(own, setting.to(CPU), method, model, resources, private, resources.blobs)
+        if method.traits.cached:
+            keep_result(own, resources, Evaluator(inputs, on_scores=lambda _: None).evaluate())
+    except (ConfigError, DataError) as e:
+        log.warning("this site has the joint model, but no personal one", error=str(e))
 
 
 def _unknown_classes(setting: Setting, site: Site, resources: Resources) -> list[str]:

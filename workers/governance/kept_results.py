@@ -77,6 +77,19 @@ class KeptResults:
                 return early if any(one.is_delivered for one in self.read(run, early).values()) else newest
         return newest
 
+    def predicting_owner(self, run: str, version: int | None = None) -> str | None:
+        """The site's only owner, if it has a personal model of a private run's version. Raises ConfigError.
+
+        version: by default the current one.
+        """
+        if not self.versions(run):
+            return None
+        for kept in self.read(run, self.current(run) if version is None else version).values():
+            adapted = [result.client for result in kept.results if result.private]
+            if kept.setting.experiment.unit_privacy and adapted and adapted == list(kept.clients):
+                return adapted[0] if len(adapted) == 1 else None
+        return None
+
     def has_final(self, run: str) -> bool:
         """Whether the newest version here is the last that the run has planned or made. Raises ConfigError."""
         if self.has_finished_with_newest(run):

@@ -67,7 +67,7 @@ def _margins(parts: Sequence[Scored]) -> Margins:
     logits, y = _joined(parts)
     first, second = logits.topk(2, dim=1).values.unbind(dim=1)
     is_right = logits.argmax(dim=1) == y
-    return Margins(right=_bins((first - second)[is_right]), wrong=_bins((first - second)[~is_right]))
+    return Margins(right=in_bins((first - second)[is_right]), wrong=in_bins((first - second)[~is_right]))
 
 
 def _joined(parts: Sequence[Scored]) -> tuple[torch.Tensor, torch.Tensor]:
@@ -78,9 +78,10 @@ def _joined(parts: Sequence[Scored]) -> tuple[torch.Tensor, torch.Tensor]:
 
 def _distances(parts: Iterable[Scored]) -> Bins:
     known = [part._distances for part in parts if part._distances is not None]
-    return _bins(torch.cat(known)) if known else {}
+    return in_bins(torch.cat(known)) if known else {}
 
 
-def _bins(values: torch.Tensor) -> Bins:
+def in_bins(values: torch.Tensor) -> Bins:
+    """Return the histogram of distances or margins."""
     numbers = (BINS_PER_DOUBLING * values.double().log2()).nan_to_num(-LAST_BIN).floor().clamp(-LAST_BIN, LAST_BIN)
     return dict(sorted(Counter(numbers.long().tolist()).items()))

@@ -51,7 +51,7 @@ class Questions:
         """Ask a sample of at most so many clients. All make a personal model, and do that first, if they need one."""
         sample = self._sample(self._trained, most)
         travelling = {slot.client for slot in self._sample(sample, _MOST_VISITING) if not self.site}
-        asked = self._trained if self.setting.experiment.evaluate.personal else sample
+        asked = self._trained if self.setting.experiment.makes_personal_models else sample
         largest = max((len(self.clients[slot.client].owner.images) for slot in asked), default=0)
         compared = side_by_side((partial(_in_time, self._comparing(slot.client)) for slot in asked), largest)
         for slot, found in zip(asked, compared, strict=True):

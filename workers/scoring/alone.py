@@ -12,7 +12,7 @@ from torch.nn import functional
 from quorate.compute.tensors import Tensors
 from quorate.data.train_test_split import Parts
 from quorate.learning.linear.own_model import Head, OwnModel, fit_alone, image_weights, indicators, known
-from quorate.learning.linear.personal_model import PersonalModel, adapt
+from quorate.learning.linear.personal_model import PersonalModel, adapt, adapt_noisy
 from quorate.learning.method import Examples
 from quorate.learning.objectives import log_odds
 from quorate.learning.setting import Setting
@@ -20,6 +20,7 @@ from quorate.schemas.scores._paired import Asked, Paired
 from quorate.schemas.scores.benefit import Baselines
 from quorate.schemas.scores.class_scores import Predictions
 from quorate.workers.execution.resources import select
+from quorate.workers.scoring._own_flag import own_flag
 from quorate.workers.scoring._pairing import grouped_pairs, units_in
 from quorate.workers.scoring.owner_scores import Evaluation, Scored, Turn
 from quorate.workers.scoring.ranking import mean_auc
@@ -64,6 +65,8 @@ class Alone:
         train, val = (self.features.y[torch.from_numpy(part)] for part in (turn.parts.train, turn.parts.val))
         joint = _scores(turn.val.logits, val).nan_to_num(0, 0, 0) if len(val) else own.validation
         repeated = grouped_pairs(turn.val.unit_numbers)
+        if cached and self.setting.experiment.unit_privacy:
+            return adapt_noisy(joint, own, train, val, grouped_pairs=repeated)
         return adapt(joint, own if cached else None, train, val, balanced, grouped_pairs=repeated)
 
     def personal_on_all_folds(self, heads: Sequence[Head], *, balanced: bool, cached: bool) -> Tensors:
@@ -152,10 +155,16 @@ def compare(
     balanced = spec.score != "accuracy"
     own = [alone.fit(turn, balanced=balanced) for turn in found.tests]
     pairs, heads = zip(found.tests, own, strict=True), [model.head for model in own]
-    personal = [alone.personal(*pair, balanced=balanced, cached=cached) for pair in pairs if spec.personal]
+    personal = [
+        alone.personal(*pair, balanced=balanced, cached=cached)
+        for pair in pairs
+        if setting.experiment.makes_personal_models
+    ]
     kept = personal[0] if personal else {}
     if personal and found.owner.parts.test_folds:
         kept = alone.personal_on_all_folds(heads, balanced=balanced, cached=cached)
+    if kept and cached and setting.experiment.sites and setting.experiment.unit_privacy:
+        kept = kept | own_flag(found.kept, features, setting)
     if not len(found.test.y) or not found.zero_shot:
         return Comparison(None, kept, None, heads=heads)
     models = {"zero_shot": found.zero_shot, "joint": found.test, "alone": alone.scored(heads)}

@@ -163,7 +163,7 @@ class Evaluator:
         questions, spec = kind(self.inputs, clients, results), self._experiment.evaluate
         if self._may_be_last and isinstance(questions, CaptionQuestions):
             questions.pool()
-        if self._may_be_last and (spec.alone or spec.personal):
+        if self._may_be_last and (spec.alone or self._experiment.makes_personal_models):
             if self.inputs.resources.adds_noise or any(len(found.train) for found in clients.values()):
                 self.on_scores(list(results.values()))
             questions.ask(MOST_COMPARED)

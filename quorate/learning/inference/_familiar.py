@@ -35,6 +35,9 @@ grows with the root of the width and shrinks with the number of images. So does 
 DIRECTION_FACTOR, LEAST_DIRECTION_STEP = 4 / 3, 2.5
 """One image moves the directions further than the mean, so their step is larger."""
 
+UNFAMILIAR_FROM = "unfamiliar_from"
+"""The tensor beside an owner's own outline that has the least distance of an unfamiliar image."""
+
 BLANK = tuple(Path(__file__).with_name("blank") / f"{colour}.png" for colour in ("black", "white"))
 NEARLY_BLANK = 0.1
 """An image is blank up to this distance from one of those."""

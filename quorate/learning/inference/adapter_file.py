@@ -14,7 +14,7 @@ from pydantic import ValidationError
 from quorate.compute.tensors import Tensors, below, fingerprint, is_finite, metadata, omit, pack, unpack
 from quorate.infra.disk import files
 from quorate.learning.linear.model_tensors import ModelTensors
-from quorate.learning.method import TRIAL
+from quorate.learning.method import _FAMILIAR, TRIAL
 from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.adapter import PERSONAL, PRIVATE, AdapterFacts
 from quorate.schemas.advice import Command, Flag, advise
@@ -127,10 +127,10 @@ def is_own(facts: AdapterFacts) -> bool:
 
 
 def personal_steps(tensors: Tensors) -> list[Tensors]:
-    """The tensors of each PersonalModel, beginning with the one on the shared model."""
+    """The tensors of each PersonalModel, beginning with the one on the shared model. None has its outline."""
     steps = []
     while tensors := below(PERSONAL, tensors):
-        steps.append(omit(tensors, PERSONAL))
+        steps.append(omit(tensors, PERSONAL, _FAMILIAR))
     return steps
 
 

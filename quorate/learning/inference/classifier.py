@@ -36,7 +36,7 @@ from quorate.models._clip import Clip
 from quorate.models._inner_blocks import inner_blocks
 from quorate.models._reproducible import one_by_one
 from quorate.schemas import experiment
-from quorate.schemas.adapter import PRIVATE, AdapterFacts
+from quorate.schemas.adapter import PERSONAL, PRIVATE, AdapterFacts
 from quorate.schemas.advice import Flag, Wording
 from quorate.schemas.base import Choice
 from quorate.schemas.delivery import for_predicting
@@ -301,7 +301,7 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
         settled = nn.Sequential(UnitParts(widths), settled)
     temperature = facts.doubt.temperature if facts.doubt else 1.0
     module = Probabilities(settled, cached=method.traits.cached, objective=facts.objective, temperature=temperature)
-    flags = Flags(facts.doubt, distance_of(shared, widths))
+    flags = Flags(facts.doubt, distance_of(shared | below(PERSONAL, adapter.tensors), widths))
     tuned = _in_two_parts(module, features.backbone) if method.traits.probes else None
     return Classifier(facts, features, module.eval().requires_grad_(False), flags, tuned, tower, text_side)
 

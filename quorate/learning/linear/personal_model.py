@@ -29,6 +29,10 @@ mix of classes and finds fewer images of that class."""
 _MOST_SPOILED = 0.15
 """The share of the validation images, besides one, that the kept classes may cost."""
 
+_NOISY_JOINT, _NOISY_KEPT, _NOISY_DOUBT = 0.5, 0.5, 1.0
+"""For a joint model with noise: the weight of its calibrated scores beside the own model's, the share of its
+probability that a lacking class keeps, and the doubt. docs/reference/measurements.md has the figures."""
+
 
 class PersonalModel(nn.Module):
     """The joint model with the tensors of `adapt` or of `few_labels.fit`.
@@ -90,11 +94,24 @@ def adapt(
     head = {"bias": of_mix * sign * _log_frequencies(torch.cat([train, val]), classes)}
     if own:
         head = {"bias": head["bias"] + of_own * own.head.bias, "weight": of_own * own.head.weight}
-    if val.dim() > 1:  # the neutral logit gets nothing
-        head = {name: torch.cat([t, torch.zeros_like(t[:1])]) for name, t in head.items()}
     keeping = _keeping(joint, parts @ average, train, val, balanced)
     calibrated = _calibrated(joint, parts @ average, keeping, val, grouped_pairs)
-    return head | {"factor": factor.reshape(1).clone()} | keeping | calibrated
+    return _with_neutral(head, val) | {"factor": factor.reshape(1).clone()} | keeping | calibrated
+
+
+def adapt_noisy(
+    joint: torch.Tensor, own: OwnModel, train: torch.Tensor, val: torch.Tensor, *, grouped_pairs: int = 0
+) -> Tensors:
+    """As `adapt`, for a joint model that was trained with noise, and on the validation images too.
+
+    These would trust it too much, so the blend is fixed. They only set the temperatures.
+    """
+    temperature = _calibrated(joint, joint, {}, val, grouped_pairs).get("temperature", torch.ones(1))
+    factor, head = _NOISY_JOINT / temperature, {"weight": own.head.weight, "bias": own.head.bias}
+    kept = _NOISY_KEPT * _scarcity(indicators(torch.cat([train, val]), joint.shape[1]).sum(dim=0))
+    keeping = {"kept": kept, "doubt": torch.tensor([_NOISY_DOUBT])} if kept.any() else {}
+    calibrated = _calibrated(joint, factor * joint + own.validation, keeping, val, grouped_pairs)
+    return _with_neutral(head, val) | {"factor": factor} | keeping | calibrated
 
 
 def with_new_classes(logits: torch.Tensor, classes: int) -> torch.Tensor:
@@ -116,6 +133,11 @@ def fits(tensors: Tensors, classes: int, dim: int | None) -> bool:
     with_kept = [{**shapes, "kept": (count,), "doubt": (1,)} for count in counts]
     found = {name: tuple(t.shape) for name, t in tensors.items()}
     return found.pop("temperature", (1,)) == (1,) and found in (shapes, *with_kept)
+
+
+def _with_neutral(head: Tensors, y: torch.Tensor) -> Tensors:
+    """With several labels, the head has a row of zeros for the neutral logit."""
+    return {name: torch.cat([t, torch.zeros_like(t[:1])]) for name, t in head.items()} if y.dim() > 1 else head
 
 
 def _calibrated(

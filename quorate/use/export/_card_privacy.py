@@ -68,7 +68,7 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
         yield f"The updates were masked, but this run rounded its numbers, so {COARSE_NUMBERS}."
     elif experiment.get("secure_aggregation"):
         yield MASKED.format(**experiment["rounds"])
-    yield from exact_figures(started)
+    yield from exact_figures(facts, started)
     if experiment.get("privacy") and experiment.get("start_from"):
         yield EARLIER_MODEL
     if started.site and experiment.get("privacy") and not facts.client:
@@ -90,9 +90,9 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
         yield from _guarantees_of_sites(report.privacy, sites, evaluations)
 
 
-def exact_figures(started: StartedEvent) -> list[str]:
-    """The warning for a site's export of a private run, which has the figures that the site kept; else nothing."""
-    return [EXACT_AT_SITE] if started.site and started.experiment.get("privacy") else []
+def exact_figures(facts: AdapterFacts, started: StartedEvent) -> list[str]:
+    """The warning for an owner's export of a private run, which has the figures that the site kept; else nothing."""
+    return [EXACT_AT_SITE] if facts.client and started.site and started.experiment.get("privacy") else []
 
 
 def _guarantee(spent: PrivacySpent | None) -> str:

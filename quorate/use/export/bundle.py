@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import torch
 from pydantic import ValidationError
@@ -43,6 +44,7 @@ from quorate.use.export import _card_privacy, _self_check, decoding_copy, model_
 from quorate.use.export.export_copy import copy_export
 from quorate.use.export.onnx_files import write_onnx
 from quorate.use.open_model import Opened, open_file, site_weights
+from quorate.use.result_lookup import without_own_figures
 
 SIBLINGS = '''
 here = pathlib.Path(__file__).resolve().parent
@@ -194,7 +196,8 @@ INPUT = {
 def export_file(file: Path, wanted: Wanted, to: Path, *, onnx: bool = False, single_output: bool = False) -> str:
     """Write the folder completely or not at all. Returns its notes on the models and on exact figures, a line each.
 
-    file: as `find_result` has found it. Without a client, the export has the shared model and all personal ones.
+    file: as `find_result` has found it. Without a client, the export has the shared model and all personal ones,
+    but after a private run nothing that a site has measured on its images.
     onnx: add model.onnx. single_output: leave the flags out of it. Raises ConfigError, OSError.
     """
     if single_output and not onnx:
@@ -203,8 +206,10 @@ def export_file(file: Path, wanted: Wanted, to: Path, *, onnx: bool = False, sin
     if onnx:
         onnx_model.require_libraries()
     write = _export_opened if run_folder.is_of_run_folder(file) else copy_export
-    with site_weights(wanted):
-        opened = open_file(file, wanted)
+    if wanted.is_implied:
+        wanted = replace(wanted, client=None, is_implied=False)
+    with site_weights(wanted), TemporaryDirectory(prefix="quorate-") as folder:
+        opened = open_file(file if wanted.client else without_own_figures(file, Path(folder)), wanted)
         notes = write(opened, to, onnx=onnx, single_output=single_output)
     return "\n".join(filter(None, [*opened.notes_on_choice, notes]))
 
@@ -254,7 +259,9 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
             in_other_libraries=tuple(tuned_files.section(model, _shown(adapter.facts))),
         )  # fmt: skip
         (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
-    return "\n".join(filter(None, [card.personal_note, *_card_privacy.exact_figures(first(events, StartedEvent))]))
+    return "\n".join(
+        filter(None, [card.personal_note, *_card_privacy.exact_figures(adapter.facts, first(events, StartedEvent))])
+    )
 
 
 def _write_all(folder: Path, opened: Opened, clients: dict[str, Adapter], lineage: object) -> None:

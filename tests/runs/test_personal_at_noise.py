@@ -1,0 +1,146 @@
+"""After a private run, a site predicts with a personal model, and keeps all that it has measured."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+import torch
+import yaml
+from click.testing import CliRunner
+from PIL import Image
+
+import quorate
+from quorate.cli.app import quorate as cli
+from quorate.compute.tensors import unpack
+from quorate.infra.terminal.formatting import percent
+from quorate.learning.inference.adapter_file import read_adapter
+from quorate.learning.linear.own_model import Head, OwnModel
+from quorate.learning.linear.personal_model import PersonalModel, adapt_noisy
+from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage.run_folder import Outcome
+from quorate.reports.site_news import SiteNews
+from quorate.reports.site_results import run_scores
+from quorate.workers.governance.kept_results import KeptResults
+from tests.support.hospitals import BACKBONE, SITES, Federation, Trouble, federated
+from tests.support.objectives import command
+from tests.support.toys import COLOURS, paint
+
+ROUNDS = {"versions": 5}
+PLUGIN = ("--plugin", BACKBONE)
+
+
+def _experiment(**changes: object):
+    return federated(ROUNDS, privacy={"epsilon": 8}, **{"evaluate": {"every": 0}} | changes)
+
+
+def _sites(root: Path, monkeypatch: pytest.MonkeyPatch) -> Federation:
+    """Three default sites with 150 images each. Commands run beside north's site.yaml."""
+    images = paint(root / "images", domains=SITES, per_class=50)
+    keys = {"policy": {"protection": "noise"}, "classes": sorted(COLOURS)}
+    (root / "desk").mkdir()
+    own = {"data": {"params": {"root": str(images / "north")}}, "private": str(root / "north"), "plugins": [BACKBONE]}
+    (root / "desk" / "site.yaml").write_text(yaml.safe_dump(own | keys))
+    monkeypatch.chdir(root / "desk")
+    return Federation(root, images, settings=dict.fromkeys(SITES, keys))
+
+
+def _predicted(model: str, images: Path, *more: str) -> list[dict]:
+    return json.loads(command("predict", model, str(images), "--json", *PLUGIN, *more))["images"]
+
+
+def _row(sites: Federation) -> dict:
+    (row,) = run_scores(KeptResults(sites.root / "north"), "r")
+    return row
+
+
+@pytest.fixture(scope="module")
+def _finished(tmp_path_factory: pytest.TempPathFactory) -> tuple[Federation, Outcome, list]:
+    with pytest.MonkeyPatch.context() as patch:
+        sites = _sites(tmp_path_factory.mktemp("private"), patch)
+        (sites.root / "north").mkdir()
+        news = SiteNews(sites.root / "north")
+        news.look()
+        return sites, sites.run(_experiment(model="tiny")), news.look()
+
+
+@pytest.fixture
+def sites(_finished: tuple, monkeypatch: pytest.MonkeyPatch) -> Federation:
+    monkeypatch.chdir(_finished[0].root / "desk")
+    return _finished[0]
+
+
+@pytest.mark.slow
+def test_predict_uses_the_personal_model_and_names_it(sites: Federation) -> None:
+    images = sites.images / "north" / "blue"
+    default, joint = _predicted("r", images), _predicted("r", images, "--variant", "all")
+    assert default == _predicted("r", images, "--owner", "north") != joint
+    for more, name in (((), "the personal model of north"), (("--variant", "all"), "the joint model")):
+        assert name in CliRunner().invoke(cli, ["predict", "r", str(images), *PLUGIN, *more]).stderr
+    first = quorate.load("r", plugins=[BACKBONE]).predict_proba([min(images.iterdir())])
+    assert first.max() == pytest.approx(default[0]["top"][0]["probability"], abs=1e-4)
+
+
+@pytest.mark.slow
+def test_the_site_flags_images_unlike_its_own(sites: Federation, tmp_path: Path) -> None:
+    Image.new("RGB", (8, 8), "white").save(tmp_path / "blank.png")
+    assert _predicted("r", tmp_path / "blank.png")[0]["unfamiliar"]
+    assert sum(image["unfamiliar"] for image in _predicted("r", sites.images / "north")) <= 45
+
+
+@pytest.mark.slow
+def test_the_owner_is_told_both_scores(sites: Federation, _finished: tuple) -> None:
+    row, told = _row(sites), _finished[2][-1].text
+    assert re.findall(r"[\d.]+ %", told) == [percent(row[score]) for score in ("joint", "zero_shot", "personal")]
+    assert re.search(rf"{percent(row['joint'], '')} +{percent(row['personal'], '')}", command("runs"))
+
+
+@pytest.mark.slow
+def test_only_the_export_of_a_named_owner_holds_anything_exact(sites: Federation, _finished, tmp_path: Path) -> None:
+    central = read_adapter(run_folder.save(_finished[1], _experiment(model="tiny"), tmp_path) / run_folder.ADAPTER)
+    command("export", "r", "--to", str(tmp_path / "plain"), *PLUGIN)
+    quorate.load("r", plugins=[BACKBONE]).export(tmp_path / "python")
+    command("export", "r", "--owner", "north", "--to", str(tmp_path / "own"), *PLUGIN)
+    (kept,) = KeptResults(sites.root / "north").read("r", 5).values()
+    counts = re.compile(rf"\| {kept.clients['north'].train} \|")
+    for folder in (tmp_path / "plain", tmp_path / "python"):
+        assert read_adapter(folder / run_folder.ADAPTER).facts == central.facts
+        assert not (folder / "flags.pt2").exists()
+        assert not any(re.search(r"\d %", (folder / name).read_text()) for name in ("README.md", "config.json"))
+        assert not counts.search((folder / "README.md").read_text())
+    assert counts.search((tmp_path / "own" / "README.md").read_text())
+    assert _predicted(str(tmp_path / "own"), sites.images / "east") == _predicted("r", sites.images / "east")
+
+
+@pytest.mark.slow
+def test_the_personal_model_never_reaches_the_store(sites: Federation) -> None:
+    stored = {name for file in (sites.root / "blobs").rglob("*.safetensors") for name in unpack(file.read_bytes())}
+    assert stored == {"weight", "bias"}
+
+
+@pytest.mark.slow
+def test_a_site_that_was_offline_at_the_end_makes_its_personal_model_later(tmp_path: Path, monkeypatch) -> None:
+    sites = _sites(tmp_path, monkeypatch)
+    sites.troubles = [Trouble("north", "evaluate", 5)]
+    sites.run(_experiment())
+    sites.come_back()
+    assert KeptResults(tmp_path / "north").predicting_owner("r", 5) == "north"
+    assert _row(sites)["personal"] > 0.8
+
+
+@pytest.mark.slow
+def test_a_site_adapts_fedclip_too_whatever_the_experiment_asks_for(tmp_path: Path, monkeypatch) -> None:
+    sites = _sites(tmp_path, monkeypatch)
+    sites.run(_experiment(method="fedclip", evaluate={"every": 0, "alone": False, "personal": False}))
+    images = sites.images / "north" / "blue"
+    assert _predicted("r", images) == _predicted("r", images, "--owner", "north")
+    assert _row(sites)["personal"] > 0.8
+
+
+def test_a_noisy_joint_model_cannot_overrule_a_sure_own_one_but_adds_the_classes_that_the_owner_lacks() -> None:
+    y = torch.arange(60) % 2
+    own = Head(torch.tensor([[8.0, 0, 0], [0, 8.0, 0], [-8.0, -8.0, -8.0]]), torch.zeros(3))
+    seen = 6 * torch.eye(3)[y]  # it has learned from the validation images, and gets all of them right
+    model = PersonalModel(torch.nn.Identity(), adapt_noisy(seen, OwnModel(own, own(torch.eye(3)[y])), y, y))
+    joint = torch.tensor([[0, 6.0, 0], [0, 0, 6.0]])
+    assert model.blend(joint, torch.tensor([[1.0, 0, 0], [0, 0, 1.0]])).argmax(dim=1).tolist() == [0, 2]
