@@ -230,11 +230,6 @@ class RedisState:
         with store_errors("flag"):
             return bool(self._redis.sismember(key(run, "flags"), name))
 
-    def flags_of(self, run: str) -> set[str]:
-        """As StateStore."""
-        with store_errors("flag"):
-            return set(map(str, self._redis.smembers(key(run, "flags"))))
-
     def forget(self, run: str) -> None:
         """As StateStore."""
         with store_errors("forget"):

@@ -75,9 +75,6 @@ class StateStore(Protocol):
     def flagged(self, run: str, name: str) -> bool:
         """Whether the flag is set."""
 
-    def flags_of(self, run: str) -> set[str]:
-        """All flags that are set."""
-
     def forget(self, run: str) -> None:
         """Remove the value, the flags and the note WAITING of a run that has ended."""
 
@@ -153,11 +150,6 @@ class FileState:
     def flagged(self, run: str, name: str) -> bool:
         """As StateStore."""
         return exists(self._path(f"{run}@{name}"))
-
-    def flags_of(self, run: str) -> set[str]:
-        """As StateStore."""
-        with store_errors(self.root):
-            return {path.name.removeprefix(f"{run}@") for path in matching(self.root, f"{run}@*")}
 
     def forget(self, run: str) -> None:
         """As StateStore."""

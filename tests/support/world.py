@@ -199,9 +199,6 @@ class MemoryState:
     def flagged(self, run: str, name: str) -> bool:
         return name in self.flags
 
-    def flags_of(self, run: str) -> set[str]:
-        return set(self.flags)
-
     def forget(self, run: str) -> None:
         self.value = None
         self.flags.clear()

@@ -142,12 +142,7 @@ def _has_model(task: Task, resources: Resources, site: Site) -> bool:
 def split_of(owner: Owner) -> Split:
     """The numbers of an owner's images."""
     parts = owner.parts
-    sizes = list(map(len, parts.whole_folds))
-    folds = {
-        "cross_validated": sum(sizes),
-        "empty_folds": sizes.count(0),
-        "unscored": sum(map(len, parts.beside_folds)),
-    }
+    folds = {"cross_validated": sum(map(len, parts.whole_folds)), "unscored": sum(map(len, parts.beside_folds))}
     return Split(train=len(parts.train), val=len(parts.val), test=len(parts.test), **folds)
 
 
