@@ -166,7 +166,7 @@ def test_a_change_that_the_default_preset_cannot_bear_drops_it_with_a_note(chang
 
 
 def test_a_site_that_refuses_inner_blocks_sends_no_moments():
-    policy, plain = Policy(inner_blocks=False), joint(model={"inner_blocks": False})
+    policy, plain = Policy(protection="none", inner_blocks=False), joint(model={"inner_blocks": False})
     assert not any("deviation" in item.what for item in disclosures(plain.model_dump(mode="json"), policy))
     (refused,) = refusals.of_task(site_data(data=Data(), policy=policy), TASK, plain)
     assert "preset narrow" in str(refused)

@@ -22,7 +22,7 @@ from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.activity import Activity
 from quorate.schemas.base import Choice
-from quorate.schemas.disclosure import DISCLOSURES, POOL_ONLY, TRAINING, disclosures, markdown_table
+from quorate.schemas.disclosure import AT_NOISE, DISCLOSURES, POOL_ONLY, TRAINING, disclosures, markdown_table
 from quorate.schemas.experiment import Data
 from quorate.schemas.messages import ALL, ClientSlot, Description, Manifest, TaskFailure
 from quorate.schemas.privacy import Privacy
@@ -77,7 +77,7 @@ def site(tmp_path: Path) -> Site:
 
 
 def test_the_list_has_exactly_the_fields_of_all_messages() -> None:
-    declared = listed(POOL_ONLY, *(item.fields for item in DISCLOSURES))
+    declared = listed(POOL_ONLY, *(item.fields for item in (*DISCLOSURES, *AT_NOISE)))
     messages = Manifest | TaskFailure | Description | Label | Claim | Activity
     questions = {("comparisons", asked) for asked in get_args(Asked)}
     assert set(possible(messages)) | questions == {field for field in declared if field[0] != "metrics"}
@@ -113,12 +113,13 @@ def test_the_list_has_the_metrics_of_an_evaluation(tmp_path: Path, site: Site) -
 
 
 def test_the_documentation_has_the_list() -> None:
-    assert markdown_table() in (Path(__file__).parents[2] / "docs/reference/disclosure.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs/reference/disclosure.md").read_text(encoding="utf-8")
+    assert markdown_table() in page and markdown_table(AT_NOISE) in page
 
 
 @pytest.mark.parametrize("shares", [True, False])
 def test_check_shows_the_list_and_the_names_that_leave(tmp_path: Path, site: Site, shares: bool) -> None:
-    allowing_all = "data: {params: {root: images}}\npolicy: {share_own_model: true}\n"
+    allowing_all = "data: {params: {root: images}}\npolicy: {protection: none, share_own_model: true}\n"
     (tmp_path / "site.yaml").write_text(f"{allowing_all}share_domains: {shares}\n")
     shown = CliRunner().invoke(command, ["check", str(tmp_path / "site.yaml")]).stdout
     assert all(item.what in shown for item in DISCLOSURES)

@@ -52,13 +52,13 @@ def an_image_without_a_patient(images, rows):
 
 
 def only_one_patient(images, rows):
-    """So the training part or the test part is empty."""
+    """With the secret of this test, it trains, so the test part is empty."""
     del rows[2:]
 
 
 def only_another_patient(images, rows):
-    """The secret of the test puts this one into the other part."""
-    rows[:] = [(file, label, "p1") for file, label, _ in rows[:2]]
+    """This one is tested, so the training part is empty."""
+    rows[:] = [(file, label, "p11") for file, label, _ in rows[:2]]
 
 
 def only_an_unknown_class(images, rows):
@@ -90,7 +90,8 @@ def without_chance(sent: bytes):
     if not sent.startswith(b"{"):
         size = int.from_bytes(sent[:8], "little")
         header = json.loads(sent[8 : 8 + size])
-        header["__metadata__"]["weight"] = float(header["__metadata__"]["weight"]) == 1 or "noisy"
+        label = header.setdefault("__metadata__", {})
+        label["weight"] = float(label.get("weight", 1)) == 1 or "noisy"
         return header, len(sent) - size
     message = json.loads(sent)
     message.pop("seconds", None)
@@ -108,7 +109,7 @@ def seen_of_north(federation: Federation, **changes):
 
     def listening(run, attempt, valid_s, note=""):
         if "north" in attempt:
-            notes.update(json.loads(note or "{}").keys() - {"work", "active_s"})
+            notes.update({key for key, value in json.loads(note or "{}").items() if value} - {"work", "active_s"})
         beat(run, attempt, valid_s, note)
 
     federation.state.beat = listening
@@ -116,7 +117,9 @@ def seen_of_north(federation: Federation, **changes):
         patch.setattr(heartbeat, "INTERVAL_S", 0.002)
         report = federation.run(**PRIVATE | changes).report
     assert (report.status, report.ledger["north"].accepted) == ("finished", 4)
-    assert report.ledger["north"].weight == 4 or not report.ledger["north"].weight.is_integer()
+    sent = [json.loads(body) for body in federation.received["north"] if body.startswith(b"{")]
+    weights = [result["weight"] for body in sent for result in body.get("results", ()) if "weight" in result]
+    assert weights == [1] * 4 or not all(weight.is_integer() for weight in weights), "they are counts"
     return [*map(without_chance, federation.received["north"]), notes]
 
 

@@ -215,7 +215,7 @@ def test_a_late_site_trains_with_the_moments_of_the_others(images, tmp_path, sen
 
 
 def test_start_from_does_not_waive_the_policy():
-    site = site_data(data=Data(), policy=Policy(inner_blocks=False))
+    site = site_data(data=Data(), policy=Policy(protection="none", inner_blocks=False))
     experiment = at_sites().model_copy(update={"start_from": "first@0"})
     (refusal,) = refusals.of_task(site, SimpleNamespace(kind="train"), experiment)
     assert "opening round" in refusal.message

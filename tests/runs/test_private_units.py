@@ -67,6 +67,19 @@ def test_a_file_of_two_patients_is_never_on_both_sides_and_no_image_changes_its_
     assert owner.parts.test.tolist() == np.flatnonzero((pairs == "test").all(axis=1).repeat(2)).tolist() != []
 
 
+def test_a_private_run_keeps_its_own_split_after_a_plain_one_but_tests_on_nothing_that_was_learned():
+    owner, asked = owner_of([f"file{i:04}" for i in range(200)])
+    images, private = replace(owner.images, parts=()), Splitter.of(asked, Data())
+    earlier, _ = Splitter(Data(), 0).decide(images)
+    (before,) = Splitter(Data(), 0).owners(images, earlier).clients.values()
+    record, changes = private.decide(images, [earlier])
+    (now,) = private.owners(images, record).clients.values()
+    assert now.parts.train.tolist() == owner.parts.train.tolist()
+    assert now.parts.test.tolist() == np.intersect1d(owner.parts.test, before.parts.test).tolist() != []
+    assert changes.not_tested == len(owner.parts.test) - len(now.parts.test) > 0
+    assert private.decide(images, [private.decide(images)[0]])[1].not_tested == 0
+
+
 @pytest.mark.parametrize(
     ("policy", "has_patients", "unit", "is_refused"),
     [

@@ -87,6 +87,15 @@ def test_no_output_of_the_coordinator_shows_a_count_of_images(tmp_path, monkeypa
 
 
 @pytest.mark.slow
+def test_default_sites_train_on_from_an_earlier_private_run(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    federation, asked = default_sites(tmp_path, paint(tmp_path / "images", domains=SITES)), private(method="fedavg")
+    run_folder.save(federation.run(asked), asked)
+    report = federation.run(private(method="fedavg", start_from="r"), name="later").report
+    assert report.status == "finished" and sorted(report.noisy_scores.sites) == sorted(SITES)
+
+
+@pytest.mark.slow
 def test_a_run_says_what_to_do_if_no_site_names_a_class(tmp_path):
     federation = default_sites(tmp_path, paint(tmp_path / "images", domains=SITES, per_class=2), classes=None)
     report = federation.run(private()).report

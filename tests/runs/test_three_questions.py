@@ -227,8 +227,8 @@ def evaluated(images: int, grouped_pairs: int) -> ClientResult:
 
 
 def test_a_policy_withholds_the_comparisons_by_class_and_those_that_show_too_few_patients():
-    for policy in (Policy(per_class=False), Policy(min_count=5)):
+    for policy in (Policy(protection="none", per_class=False), Policy(protection="none", min_count=5)):
         sent = allowed_part(evaluated(20, 10), policy)  # 10 patients
         assert list(sent.comparisons) == ["own_images"] and not sent.class_changes
-    sent = allowed_part(evaluated(20, 40), Policy(min_count=5))  # 4 patients
+    sent = allowed_part(evaluated(20, 40), Policy(protection="none", min_count=5))  # 4 patients
     assert not sent.comparisons and not sent.predictions and sent.metrics["grouped_pairs"] == 20 * 19 / 2

@@ -63,7 +63,9 @@ def manifest_of(*results: ClientResult) -> Manifest:
     ],
 )
 def test_what_leaves_of_an_evaluation(policy, experiment, expected):
-    sent = withheld_scores.allowed_message(manifest_of(RESULT), Policy(**policy), experiment, is_training=False)
+    sent = withheld_scores.allowed_message(
+        manifest_of(RESULT), Policy(protection="none", **policy), experiment, is_training=False
+    )
     text = sent.model_dump_json(exclude_defaults=True)
     assert {name for name in WATCHED if f'"{name}":' in text} == set(expected.split())
 
@@ -76,14 +78,14 @@ def test_a_new_field_stays_at_the_site_also_a_nested_one(policy):
         comparisons={"own_images": with_new_field(Paired)(**PAIR, secret=1)},
     )  # fmt: skip
     result.comparisons["new_question"] = Paired(**PAIR)
-    sent = allowed_part(result, Policy(**policy))
+    sent = allowed_part(result, Policy(protection="none", **policy))
     assert "secret=1" not in repr(sent) and list(sent.comparisons) == ["own_images"]
     assert sent.metrics.keys() - {"per_class_withheld"} == {"accuracy"}
 
 
 def test_a_field_without_a_default_stays_at_the_site_too():
     result = create_model("ClientResult", __base__=ClientResult, secret=(int, ...))(client="north", secret=1)
-    assert "secret" not in allowed_part(result, Policy(per_class=False)).model_dump_json()
+    assert "secret" not in allowed_part(result, Policy(protection="none", per_class=False)).model_dump_json()
 
 
 @pytest.mark.parametrize(
@@ -102,7 +104,7 @@ def test_only_a_method_from_outside_names_its_own_metrics(method, protection, ex
     metrics = dict.fromkeys([*of_method, "private_lost", "smallest_class", "tail_examples"], 1.0)
     trained, experiment = manifest_of(ClientResult(client="north", metrics=metrics)), {"method": {"name": method}}
     sent = withheld_scores.allowed_message(
-        trained, Policy(min_count=5), experiment | protection, is_training=True, of_method=of_method
+        trained, Policy(protection="none", min_count=5), experiment | protection, is_training=True, of_method=of_method
     )
     assert sent == manifest_of(ClientResult(client="north", metrics=dict.fromkeys(expected.split(), 1.0)))
 
@@ -114,7 +116,7 @@ def test_a_description_has_no_count_below_min_count(count, told):
         return Description(clients={}, classes=(), fingerprint="f", skipped=count, split_changes=changes)
 
     sent = withheld_scores.allowed_message(
-        described(count), Policy(min_count=5), {"start_from": "a"}, is_training=False
+        described(count), Policy(protection="none", min_count=5), {"start_from": "a"}, is_training=False
     )
     assert sent == described(told)
 

@@ -294,6 +294,10 @@ def test_an_owner_without_random_images_trains_on_all_and_the_cause_is_named(has
 
 def test_min_count_counts_the_images_that_are_scored():
     def refusals(columns):
-        return list(of_counts(Policy(min_count=5), split(batches(30), columns)[1].clients.values(), masked=True))
+        return list(
+            of_counts(
+                Policy(protection="none", min_count=5), split(batches(30), columns)[1].clients.values(), masked=True
+            )
+        )
 
     assert not refusals("path,label") and len(refusals("path,label,selection")) == 2

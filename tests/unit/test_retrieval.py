@@ -102,6 +102,8 @@ def evaluated(long=(9, 9, 90), **metrics):
     ],
 )
 def test_small_counts_and_private_scores_stay_at_a_site(counts, privacy, has_recalls, has_long):
-    sent = allowed_part(evaluated(**counts), Policy(min_count=5), {"objective": "captions", "privacy": privacy})
+    sent = allowed_part(
+        evaluated(**counts), Policy(protection="none", min_count=5), {"objective": "captions", "privacy": privacy}
+    )
     assert bool(sent.recalls) == bool(sent.baselines) == has_recalls and not sent.pooled_recalls
     assert [name in sent.metrics for name in LONG_CAPTIONS] == [has_long] * 3

@@ -79,7 +79,11 @@ def test_the_counts_do_not_get_past_a_policy():
     sums = Confidence.total([])
     doubt = PooledDoubt(validation=sums, folds=sums, test=sums)
     result = ClientResult(client="north", visitors={0: COMMON}, doubt=doubt)
-    policies = (Policy(), Policy(min_count=5), Policy(per_class=False))
+    policies = (
+        Policy(protection="none"),
+        Policy(protection="none", min_count=5),
+        Policy(protection="none", per_class=False),
+    )
     assert [bool(allowed_part(result, policy).visitors) for policy in policies] == [True, False, False]
 
 

@@ -47,8 +47,9 @@ class RunData:
             raise ConfigError("the experiment is for sites, but this worker belongs to none")
         self._setting, self._run, self._cache = setting, run, cache
         privacy, self._site = setting.experiment.unit_privacy, site.data if site else None
-        if site and privacy and setting.earlier:
-            raise Refused("privacy per image or group does not cover an earlier split", hint="leave out start_from")
+        if site and privacy and setting.experiment.evaluate.all_images:
+            hint = "send its owner an export, to run `quorate evaluate` there"
+            raise Refused("privacy per image or group does not cover scores on all images", hint=hint)
         secret = int.from_bytes(site_secret(site.data.private)) if site and privacy else 0
         splitter = ScoringSplitter if setting.experiment.evaluate.all_images else Splitter
         agreed = as_agreed(setting.experiment, site.data) if site else setting.experiment

@@ -15,7 +15,13 @@ from quorate.data.splitting.fold_records import drawn_folds, with_folds, with_mo
 from quorate.data.splitting.owners import Owner, Owners, owners_of
 from quorate.data.splitting.private_units import without_learned_tests
 from quorate.data.splitting.shared_tests import with_tests_once
-from quorate.data.splitting.split_records import as_recorded, first_record, next_record, recorded_images
+from quorate.data.splitting.split_records import (
+    as_recorded,
+    first_record,
+    next_private_record,
+    next_record,
+    recorded_images,
+)
 from quorate.infra.disk.files import read_whole, write_whole
 from quorate.schemas.base import canonical, derive
 from quorate.schemas.errors import ConfigError
@@ -81,6 +87,8 @@ class Splitter:
         """
         images, before = with_contents(images), [*earlier, *filter(None, [namesake])]
         owners = self.owners(images, None)
+        if before and self.independent:
+            return next_private_record(images, owners, before, by_patient=self.by_patient)
         record, changes = next_record(images, owners, before) if before else (first_record(images, owners), None)
         if not self.cross_validates:
             return record, changes
@@ -111,7 +119,8 @@ class Splitter:
         drawn = self._drawn(images)
         recorded = as_recorded(drawn, record)
         if self.independent:
-            recorded = replace(recorded, clients=drawn.clients)
+            clients = {name: _tested_as_in(own, recorded.clients[name]) for name, own in drawn.clients.items()}
+            recorded = replace(recorded, clients=clients)
         elif record.folds:
             recorded = with_folds(recorded, record)
         return with_tests_once(recorded, independent=self.independent)
@@ -130,6 +139,11 @@ class Splitter:
     def _private(self, owner: Owner) -> Owner:
         owner = without_learned_tests(owner, by_patient=self.by_patient)
         return replace(owner, parts=owner.parts.without_val()) if self.uses_all_labels else owner
+
+
+def _tested_as_in(owner: Owner, recorded: Owner) -> Owner:
+    """The owner without the test images that an earlier model has learned from."""
+    return replace(owner, parts=replace(owner.parts, test=np.intersect1d(owner.parts.test, recorded.parts.test)))
 
 
 @dataclass(frozen=True)

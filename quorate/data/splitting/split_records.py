@@ -123,6 +123,26 @@ def next_record(images: Images, owners: Owners, earlier: Sequence[SplitRecord]) 
     return record.model_copy(update={"had_folds": had_folds}), changes
 
 
+def next_private_record(
+    images: Images, owners: Owners, earlier: Sequence[SplitRecord], *, by_patient: bool
+) -> tuple[SplitRecord, SplitChanges]:
+    """As `next_record`, but no image affects another. Each keeps its drawn part, or else leaves the test."""
+    known, listed = _Uses(*earlier), _all_images(images, owners)
+
+    def use_of(image: _Image) -> Use:
+        keys = (image.content, *(image.aliases if by_patient else ()))
+        is_learned = image.is_untested or any(use in LEARNED_FROM for key in keys for use in known.of(key))
+        return "val" if is_learned and image.use not in LEARNED_FROM else image.use
+
+    final = [replace(image, use=use_of(image)) for image in listed]
+    changes = SplitChanges(
+        new=sum(not known.of(image.content) for image in listed),
+        not_tested=sum(before.use != now.use for before, now in zip(listed, final, strict=True)),
+        is_complete=all(record.is_complete for record in earlier),
+    )
+    return known.updated(final, is_complete=changes.is_complete, keeps_groups=_keeps_groups(images)), changes
+
+
 def recorded_images(images: Images, record: SplitRecord) -> Images:
     """The images without those that were added after the record was made. Raises DataError if none is left."""
     known = _Uses(record)
