@@ -30,6 +30,8 @@ def hashed_form(experiment: Experiment, exclude: set[str]) -> dict[str, Any]:
     """Return the values to hash, without the keys of `exclude`."""
     values = _as_sent(experiment).model_dump(mode="json", exclude=exclude | {"legacy"})
     values = _without(values, _OFF)
+    if experiment.privacy:
+        values["privacy"]["noise_by"] = "server" if "server_noise" in experiment.legacy else "clients"
     if experiment.is_logistic_on_labels:
         values["evaluate"].setdefault("thresholds", False)
     return values | {"defaults": "0.3" if "split" in experiment.legacy else "0.4"}
