@@ -9,7 +9,7 @@ from quorate.orchestrator.engine.core.apply import records
 from quorate.orchestrator.engine.core.facts import JournalEntry, entry
 from quorate.orchestrator.engine.core.start import after_pause_s, sites_without_answer, start_of
 from quorate.orchestrator.engine.core.state import Pause, RunState
-from quorate.schemas.messages import Manifest
+from quorate.schemas.messages import Description, Manifest
 from quorate.schemas.run_records import OpenTask
 from quorate.schemas.waiting import Trouble
 
@@ -40,11 +40,19 @@ def answer(state: RunState, answered: facts.StageAnswered) -> Iterator[JournalEn
     start.answers[task_id] = answered.answer
     if answered.description is not None:
         start.read[task_id] = answered.description
+    if isinstance(answered.description, Description):
+        yield from _take_back_refusal(state, answered.task.site, answered.at)
     if isinstance(answered.answer, Manifest):
         details = answered.answer.model_dump(include={"encodes", "seconds", "worker"})
         yield entry("answered", answered.at, 0, task=task_id, **details)
     elif answered.drops_out:
         _show_dropout(state, answered.task, answered.answer)
+
+
+def _take_back_refusal(state: RunState, site: str | None, at: float) -> Iterator[JournalEntry]:
+    if state.status(site).has_refused:
+        records.set_status(state, site, replace(state.status(site), refusal=None))
+        yield entry("invited", at, 0, sites=[site])
 
 
 def give_up(state: RunState, task: OpenTask) -> None:
