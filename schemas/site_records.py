@@ -78,6 +78,15 @@ class ApprovalRequest(Frozen):
     experiment: StoredExperiment
 
 
+class Question(Frozen):
+    """What a run needs of the owner besides an approval. experiment: its hash. key: what a yes holds for."""
+
+    run: Name
+    experiment: Sha256
+    key: Sha256
+    text: str
+
+
 class KeptEvaluation(Frozen):
     """What a site knows of one version of one group's model. It is stored with the tensors.
 

@@ -58,7 +58,7 @@ from quorate.schemas.scores.untested import Gaps, SiteTest, Untested
 from quorate.schemas.splits import EarlierRun
 from quorate.workers.execution.site import shared_domains
 from quorate.workers.governance import _announcement, _exposure, refusals
-from quorate.workers.governance.summary import policy_lines, policy_rules
+from quorate.workers.governance.summary import class_warnings, policy_lines, policy_rules
 from quorate.workers.privacy.weak_units import Promise, WeakUnits
 
 BATCH = 256
@@ -224,6 +224,8 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         findings.warnings += name_warnings(owners.classes)
         _check_shapes(images.paths, None, findings)
         training_time.check_cores_of_site(images.paths, findings)
+        findings.warnings[:0] = unconfirmed = list(class_warnings(site, owners.classes))
+        findings.urgent.update(unconfirmed)
         findings.facts += _what_leaves(site, owners)
         findings.facts += (f"policy: {line}" for line in policy_lines(site))
         exposure = list(_what_sums_show(site.policy, owners))

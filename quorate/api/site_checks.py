@@ -20,7 +20,12 @@ from quorate.schemas.site_terms import SiteTerms, rounded_down
 _MAIN_LINES = 3
 """Lines on who has which classes, in the summary."""
 
-_ABSENCES = {"offline": "is offline", "hung": "hangs, so its owner must restart it", "invited": "has not joined yet"}
+_ABSENCES = {
+    "offline": "is offline",
+    "hung": "hangs, so its owner must restart it",
+    "invited": "has not joined yet",
+    "waiting": "waits until its owner has chosen or confirmed its protection",
+}
 
 
 def check_sites(experiment: Experiment, findings: Findings) -> None:

@@ -2,7 +2,7 @@
 
 import sys
 import textwrap
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -21,11 +21,12 @@ from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import unit_word
-from quorate.schemas.site_records import ApprovalRequest
+from quorate.schemas.site_records import ApprovalRequest, Question
 from quorate.workers.governance import _exposure
-from quorate.workers.governance.approvals import SHOWN, Approvals, terms_of
+from quorate.workers.governance.approvals import SHOWN, Approvals, experiment_hash, terms_of
 from quorate.workers.governance.last_start import LastStart
 from quorate.workers.governance.ledger import Ledger
+from quorate.workers.governance.questions import Questions
 from quorate.workers.governance.refusal_cost import refusal_cost
 from quorate.workers.governance.site_file import SITE_FILE, read_site_file
 from quorate.workers.governance.summary import summary
@@ -46,8 +47,9 @@ def approve(
 ) -> None:
     """List the experiments that wait for this site, or show that of RUN or HASH and approve or refuse it.
 
-    Experiments wait only if site.yaml has `policy: {approve: true}`. The worker needs no restart. A waiting run
-    learns of your answer within 30 seconds. Use the HASH if several experiments have had the same run name.
+    Every experiment waits if site.yaml has `policy: {approve: true}`. Otherwise a run waits only if it would exceed the
+    site's privacy budget, or needs its consent to masked sums. The worker needs no restart. A waiting run learns of
+    your answer within 30 seconds. Use the HASH if several experiments have had the same run name.
 
     A refusal covers the experiment with and without `use_all_labels`, until you approve one of the two.
 
@@ -65,36 +67,52 @@ def approve(
     if experiment is None:
         if yes or revoke or refuse:
             raise ConfigError("name the experiment by its run or its hash", hint=Command("approve") + " lists them")
-        _print_list(approvals, is_required=here.policy.approve)
-        if any(_state(approvals, sha256, one.experiment) == "waits" for sha256, one in approvals.requests().items()):
+        _print_list(here.private, is_required=here.policy.approve)
+        if any(_state(here.private, sha256, one.experiment) == "waits" for sha256, one in approvals.requests().items()):
             _warn_of_refusing(here.private)
         return
     sha256, request = _find(approvals.requests(), experiment, here.private)
     if revoke:
-        if here.policy.approve and approvals.is_covered(sha256):
-            _warn_of_refusing(here.private)
-        approvals.revoke(sha256)
-        click.echo(f"experiment {sha256[:SHOWN]} is not approved any more, nor refused")
-        if not here.policy.approve:
-            click.echo("this site asks for no approval, so it works for the experiment; to stop that, use --refuse")
-        return
-    if refuse:
+        _revoke(here, sha256)
+    elif refuse:
         _refuse(approvals, sha256, refusal_cost(here.private), is_sure=yes)
-        return
+    else:
+        run = None if len(experiment) >= SHOWN and sha256.startswith(experiment) else experiment
+        _ask(request, Questions(here.private).unanswered(sha256, run), site or SITE_FILE, is_sure=yes)
+
+
+def _revoke(here: SiteData, sha256: str) -> None:
+    approvals = Approvals(here.private)
+    if here.policy.approve and approvals.is_covered(sha256):
+        _warn_of_refusing(here.private)
+    approvals.revoke(sha256)
+    Questions(here.private).revoke(sha256)
+    click.echo(f"experiment {sha256[:SHOWN]} is not approved any more, nor refused")
+    if not (here.policy.approve or Questions(here.private).unanswered(sha256)):
+        click.echo("this site asks for no approval, so it works for the experiment; to stop that, use --refuse")
+
+
+def _ask(request: ApprovalRequest, questions: Sequence[Question], site: Path, *, is_sure: bool) -> None:
+    here, sha256 = read_site_file(site), experiment_hash(request.experiment)
     _print_summary(request, here)
     _print_experiment(request, here.policy)
-    _print_updates(request.experiment, site or SITE_FILE, here.policy)
-    if not yes:  # on a terminal, the details have pushed these lines out of sight
+    _print_updates(request.experiment, site, here.policy)
+    if not is_sure:  # on a terminal, the details have pushed these lines out of sight
         click.echo()
         _print_summary(request, here)
-    _warn_of_weak_units(request.experiment, site or SITE_FILE)
-    if not yes:
+    _warn_of_weak_units(request.experiment, site)
+    if not is_sure:
         _warn_of_refusing(here.private)
-    if yes or _is_confirmed(f"Approve experiment {sha256[:SHOWN]}?", "the experiment is not approved"):
-        approvals.approve(sha256)
-        click.echo(f"approved {sha256[:SHOWN]}: the site works for it from the next task on")
-    else:
+    for question in questions:
+        print_lines(formatting.stdout(), formatting.plain(question.text), wrap=True)
+    if not (is_sure or _is_confirmed(f"Approve experiment {sha256[:SHOWN]}?", "the experiment is not approved")):
         echo("nothing has changed; to say no, type: " + Command("approve", sha256[:SHOWN], Flag("refuse")))
+        return
+    approvals = Approvals(here.private)
+    approvals.approve(sha256)
+    for question in questions:
+        Questions(here.private).grant(question)
+    click.echo(f"approved {sha256[:SHOWN]}: the site works for it from the next task on")
 
 
 def _warn_of_refusing(private: Path) -> None:
@@ -131,27 +149,28 @@ def _confirm_changes(name: str, file: Path, *, is_sure: bool) -> None:
         click.echo("nothing has changed")
 
 
-def _print_list(approvals: Approvals, *, is_required: bool) -> None:
+def _print_list(private: Path, *, is_required: bool) -> None:
     rows = [
         (sha256[:SHOWN], request.run, request.experiment.method.name,
-         _state(approvals, sha256, request.experiment), ago(request.time.timestamp()))
-        for sha256, request in approvals.requests().items()
+         _state(private, sha256, request.experiment), ago(request.time.timestamp()))
+        for sha256, request in Approvals(private).requests().items()
     ]  # fmt: skip
     if rows:
         formatting.stdout().print(formatting.table(("hash", "run", "method", "state", "asked"), rows, left=4, shrink=2))
-    if not is_required:
-        click.echo("this site asks for no approval: set `policy: {approve: true}` in site.yaml")
-    elif any("waits" in row for row in rows):
+    if any("waits" in row for row in rows):
         ways = Either(Command("approve", "RUN").quoted, Command("approve", "HASH").quoted)
         echo(ways + " shows an experiment, and asks you")
-    else:
+    elif is_required:
         click.echo("no experiment waits")
+    else:
+        click.echo("no experiment waits; to be asked for each one, set `policy: {approve: true}` in site.yaml")
 
 
-def _state(approvals: Approvals, sha256: str, experiment: Experiment) -> str:
+def _state(private: Path, sha256: str, experiment: Experiment) -> str:
+    approvals = Approvals(private)
     if approvals.is_refused(sha256):
         return "refused"
-    if not approvals.covers(experiment):
+    if not approvals.covers(experiment) or Questions(private).unanswered(sha256):
         return "waits"
     is_partly = experiment.use_all_labels and not approvals.is_approved(sha256)
     return "approved without use_all_labels" if is_partly else "approved"

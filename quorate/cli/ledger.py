@@ -74,8 +74,11 @@ def _counted_in(spending: Spending, records: Iterator[SentRecord]) -> Iterator[S
 def _budget(spending: Spending, policy: Policy) -> Iterator[str]:
     charged, exact = map(ledger_text.epsilon_text, (spending.charged(policy), spending.exact(policy.delta)))
     yield f"epsilon of all runs with privacy: {charged}" + (f" of {policy.epsilon:g}" if policy.epsilon else "")
+    if not policy.epsilon:
+        return
     if policy.accounting == "exact":
-        yield f"a new run may have epsilon {rounded_down(spending.left(policy, policy.delta)):g}"
+        left = rounded_down(spending.left(policy, policy.delta))
+        yield f"a new run may have epsilon {left:g}; if it needs more, you are asked"
         if any(run.is_charged_whole for run in spending.runs.values()):
             yield "runs with privacy per owner, or without recorded noise, add their whole epsilon and their delta"
     elif exact != charged:

@@ -36,6 +36,7 @@ class RunSummary:
     sent: the number of lines by what they were. images: sent to black boxes. refusal: the reason, if that came last.
     exposures: how the masked sums of a stored run have singled this site out.
     epsilon: the budget of the run. charged: what the run by itself has cost this site.
+    protection: the levels that the site had when something left, in their order. Stored lines may have none.
     split_numbers: the masked numbers of some update left in parts.
     """
 
@@ -52,6 +53,7 @@ class RunSummary:
     refusal: str = ""
     charged: float = 0.0
     split_numbers: bool = False
+    protection: list[str] = field(default_factory=list)
     exposures: list[str] = field(default_factory=list)
 
     def add(self, record: SentRecord) -> None:
@@ -59,6 +61,8 @@ class RunSummary:
         if record.exposure:
             return self.exposures.append(record.exposure)
         self.last, self.method, self.epsilon = record.time, record.method or self.method, record.epsilon or self.epsilon
+        if record.protection and record.protection not in self.protection:
+            self.protection.append(record.protection)
         self.bytes += record.bytes
         self.sent[record.what] += 1
         self.masked += record.masked
@@ -86,11 +90,12 @@ def epsilon_text(epsilon: float) -> str:
 def summary_table(summaries: Iterable[RunSummary]) -> Table:
     """A row for each run."""
     rows = [
-        (s.run, s.method, f"{s.last.astimezone():%Y-%m-%d %H:%M}", size(s.bytes), str(s.sent["update"]), str(s.masked),
+        (s.run, s.method, ", ".join(s.protection) or "–", f"{s.last.astimezone():%Y-%m-%d %H:%M}", size(s.bytes),
+         str(s.sent["update"]), str(s.masked),
          epsilon_text(s.charged or s.epsilon) if s.epsilon else "–", str(s.sent["refusal"]))
         for s in summaries
     ]  # fmt: skip
-    return table(("run", "method", "last", "sent", "updates", "masked", "epsilon", "refused"), rows, left=3)
+    return table(("run", "method", "level", "last", "sent", "updates", "masked", "epsilon", "refused"), rows, left=4)
 
 
 def remarks(summary: RunSummary) -> Iterator[str]:
@@ -117,7 +122,7 @@ def heading(record: SentRecord) -> str:
         sent = "the masked sums single this site out"
     if record.stop_reason:
         sent = f"stopped: {one_line(record.stop_reason)}"
-    return f"{record.time.astimezone():%Y-%m-%d %H:%M:%S}  {task:<14} {sent}"
+    return f"{record.time.astimezone():%Y-%m-%d %H:%M:%S}  {task:<14} {record.protection or '':<5} {sent}"
 
 
 def details(record: SentRecord) -> Iterator[str]:

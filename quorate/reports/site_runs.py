@@ -16,6 +16,7 @@ from quorate.schemas.withdrawals import REASONS
 from quorate.workers.governance._run_files import QUIET_S, has_reached_end, split_record
 from quorate.workers.governance.approvals import Approvals
 from quorate.workers.governance.ledger import Ledger
+from quorate.workers.governance.questions import Questions
 from quorate.workers.governance.run_states import RunNotice, is_stale
 
 WAITS, QUIET, REFUSED = "waits for approval", "paused or stopped", "refused"
@@ -66,7 +67,8 @@ def own_state(private: Path, run: str, records: Sequence[SentRecord]) -> str:
     if last.what == "refusal" and not is_recent:  # a run that waits asks every 30 s
         return QUIET
     if last.what == "refusal":
-        return "approved" if approvals.is_covered(last.experiment) else WAITS
+        is_answered = approvals.is_covered(last.experiment) and not Questions(private).unanswered(last.experiment, run)
+        return "approved" if is_answered else WAITS
     if last.what == "failure" and is_recent and not last.stop_reason:
         return "last task failed"
     if not (exists(split) or exists(split.with_suffix(".draft"))) or has_reached_end(private, run, records):

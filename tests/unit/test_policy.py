@@ -82,7 +82,11 @@ def test_every_kind_of_task_is_refused_before_a_backbone_is_loaded(tmp_path, mon
     monkeypatch.delattr(Resources, "features")
     for kind in ("describe", "init", "encode", "train", "evaluate"):
         failed = bench.fail(task_of(bench, kind))
-        assert (failed.code, failed.refused, failed.pending) == ("client", True, "approve" in str(keys))
+        assert (failed.code, failed.refused, failed.pending) == (
+            "client",
+            True,
+            "approve" in str(keys) or "needs 9" in reason,
+        )
         assert reason in failed.message
     assert not list(bench.office.blobs.keys("t-"))
     assert [line.what for line in ledger_of(tmp_path)] == ["refusal"] * 5
@@ -141,7 +145,7 @@ def test_a_backbone_that_a_method_asks_for_later_is_refused_too(tmp_path):
         ({"backbones": ["smal"]}, "did you mean 'small'?"),
         ({"mask": True}, "did you mean 'masks'?"),
         ({"min_count": 0}, "min_count"),
-        ({"unit": "group"}, "no effect without `epsilon`"),
+        ({"protection": "none", "unit": "group"}, "need `protection: noise`"),
     ],
 )
 def test_a_mistake_in_the_policy_is_one_line(tmp_path, policy, said):
@@ -151,9 +155,11 @@ def test_a_mistake_in_the_policy_is_one_line(tmp_path, policy, said):
 
 
 def test_the_policy_is_told_in_short_lines():
-    assert Policy().lines() == ["any run is allowed"]
+    assert [Policy(protection=level).lines()[0].split(",")[0] for level in (None, "masks", "none")] == [
+        "protection noise", "protection masks", "protection none",
+    ]  # fmt: skip
     whole = Policy(methods=("gda",), backbones=(), masks=True, epsilon=8, per_class=False, min_count=5, approve=True)
-    assert len(whole.lines()) == 7 and max(map(len, whole.lines())) < 72
+    assert len(whole.lines()) == 8 and max(map(len, whole.lines())) < 72
 
 
 # --- epsilon

@@ -22,7 +22,7 @@ from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.messages import Header, Task
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.schemas.site_records import NOWHERE, Sent, SentRecord
-from quorate.workers.governance import refusals
+from quorate.workers.governance import budget, refusals
 from quorate.workers.governance.approvals import SHOWN, Approvals, as_agreed, experiment_hash
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.spending import RunKey, RunSpending
@@ -92,9 +92,9 @@ class Gate:
         sha256 = experiment_hash(experiment)
         self._facts |= {"method": experiment.method.name[:256], "experiment": sha256}
         refusals.raise_first(refusals.of_task(self.site, task, experiment))
-        self._check_budget(experiment)
         if refused := self._approvals.refusal_of(experiment):
             raise Refused(f"its owner has refused experiment {refused[:SHOWN]}")
+        self._check_budget(experiment)
         if self.site.policy.approve and not self._approvals.covers(experiment):
             self._approvals.request(task.run, experiment)
             message = f"the owner has not approved experiment {sha256[:SHOWN]} yet"
@@ -213,15 +213,8 @@ class Gate:
             refusals.raise_first(refusals.of_release(self._ledger.spending(), record, privacy))
 
     def _check_budget(self, experiment: Experiment) -> None:
-        policy, privacy = self.site.policy, experiment.privacy
-        if not (policy.epsilon and privacy):
-            return
-        if policy.accounting == "sum":
-            refusals.raise_first(refusals.of_budget(policy, self._ledger.charges(), self._run, privacy.epsilon))
-        elif self._facts["kind"] != "evaluate":  # it costs nothing, and brings the site the model that it has paid for
-            refusals.raise_first(refusals.of_exact_budget(policy, self._ledger.spending(), self._run, privacy))
-        if policy.accounting == "exact" and self._facts["kind"] == "describe":
-            refusals.raise_first(refusals.of_active_runs(policy, self._ledger.spending(), self._run, privacy))
+        if self.site.policy.epsilon and experiment.privacy:
+            budget.check(self.site, self._ledger.spending(), self._run, experiment, self._facts["kind"])
 
     def _line(self, what: Sent, to: str, data: bytes, **more: Any) -> SentRecord:
         sent = {"what": what, "to": to, "bytes": len(data), "sha256": digest(data)}

@@ -19,6 +19,9 @@ from quorate.schemas.site_records import SentRecord
 
 ACTIVE = timedelta(minutes=1)
 
+ROUNDING = 1 + 1e-9
+"""Three runs with epsilon 0.1 fit into 0.3."""
+
 RunKey = tuple[str, str]
 """The name of a run and the hash of its experiment."""
 

@@ -1,4 +1,4 @@
-"""What an experiment asks of a site and what would leave, in five lines for its owner; and its policy in one."""
+"""What an experiment asks of a site and what would leave, in six lines for its owner; and its policy in one."""
 
 from collections.abc import Iterator, Sequence
 
@@ -22,6 +22,7 @@ def summary(request: ApprovalRequest, site: SiteData) -> dict[str, str]:
         "Run": f"{request.run}, with {', '.join(experiment.sites or ('this site',))}",
         "Asks you to": _task(experiment, site),
         "Would leave": ", ".join([*bare, *_sent(experiment)]) + ("" if sends_images else "; no images"),
+        "Your level": site.policy.level,
         "Protection": _protection(experiment, site) + exception,
         "Risk": "a black box under `endpoints` may see your images" if sends_images else _risk(experiment, site),
     }

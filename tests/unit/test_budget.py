@@ -1,0 +1,96 @@
+"""A site has a budget by default, and its owner is asked before a run exceeds it."""
+
+import json
+import re
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from quorate.learning.privacy.accounting import cost_of, epsilon_of
+from quorate.schemas.errors import ApprovalPending
+from quorate.schemas.site_records import SentRecord
+from quorate.workers.governance import budget
+from quorate.workers.governance.approvals import experiment_hash
+from quorate.workers.governance.ledger import Ledger
+from quorate.workers.governance.site_file import read_site_file
+from tests.support.site_federation import Federation, command, ledger_of
+from tests.support.toys import experiment
+
+PRIVATE = {"method": {"name": "clipped_logistic"}, "privacy": {"epsilon": 8}}
+COST = cost_of(8, 1e-5)
+FITTING = next(runs for runs in range(9) if epsilon_of((runs + 1) * COST, 1e-5) > 16)
+
+
+@pytest.fixture(autouse=True)
+def default_site(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "site.yaml").write_text("data: {params: {root: images}}\n")
+
+
+def spend(run):
+    """A whole run with epsilon 8, an hour ago. Raises ApprovalPending."""
+    site, asked = read_site_file(), experiment(**PRIVATE)
+    ledger, sha256 = Ledger(site.private), experiment_hash(asked)
+    budget.check(site, ledger.spending(), (run, sha256), asked, "train")
+    charge = {"epsilon": 8, "delta": 1e-5, "noise_multiplier": COST**-0.5, "release": "all", "protection": "noise"}
+    sent = {"what": "update", "to": "key", "bytes": 1, "sha256": sha256, "experiment": sha256}
+    ledger.append(SentRecord(time=datetime.now(UTC) - timedelta(hours=1), run=run, **sent, **charge))
+
+
+@pytest.fixture
+def spent():
+    for number in range(FITTING):
+        spend(f"run-{number}")
+    with pytest.raises(ApprovalPending, match=r"of 16 left.*quorate approve"):
+        spend("more")
+
+
+def test_exact_accounting_fits_more_runs_than_their_sum_and_the_ledger_shows_the_level(spent):
+    assert 8 * FITTING >= 16 > epsilon_of(FITTING * COST, 1e-5)
+    said = command("ledger").stdout
+    assert re.search(r"run-0 +noise ", said) and " of 16" in said
+    assert json.loads(command("ledger", "--json").stdout)[0]["protection"] == ["noise"]
+
+
+def test_the_owner_sees_the_new_total_and_a_yes_holds_for_that_run_alone(spent):
+    assert re.search(r"more +clipped_logistic +waits", command("approve").stdout)
+    said = " ".join(command("approve", "more", typed="n\n").stdout.split())
+    total = float(re.search(r"up to ([\d.]+\d)", said)[1])
+    assert 0 <= total - epsilon_of((FITTING + 1) * COST, 1e-5) < 0.01 and "level: noise" in said
+    with pytest.raises(ApprovalPending):
+        spend("more")
+    command("approve", "more", "--yes")
+    assert "waits" not in command("approve").stdout.partition("no experiment waits")[0]
+    with pytest.raises(ApprovalPending):
+        spend("again")
+    spend("more")
+    spend("more")
+    command("approve", "more", "--revoke")
+    with pytest.raises(ApprovalPending):
+        spend("more")
+
+
+def test_two_yeses_never_add_up_to_more_than_the_owner_was_shown(spent):
+    with pytest.raises(ApprovalPending):
+        spend("other")
+    command("approve", experiment_hash(experiment(**PRIVATE))[:12], "--yes")
+    spend("more")
+    with pytest.raises(ApprovalPending):
+        spend("other")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("answer", ["--yes", "--refuse"])
+def test_a_run_beyond_the_budget_waits_for_the_answer(tmp_path, monkeypatch, answer):
+    sites = Federation(tmp_path, policy={"protection": "noise", "epsilon": 4})
+    send = sites.send
+
+    def answer_later(task, site):
+        send(task, site)
+        if site == "north" and [line.what for line in ledger_of(tmp_path / "north")] == ["refusal"]:
+            assert command("approve", "r", answer, "--data", "north/site.yaml").exit_code == 0
+
+    monkeypatch.setattr(sites, "send", answer_later)
+    report, lines = sites.run(**PRIVATE).report, ledger_of(tmp_path / "north")
+    assert (report.status == "finished") == any(line.what == "update" for line in lines) == (answer == "--yes")
+    assert lines[0].content["pending"] and {line.protection for line in lines} == {"noise"}

@@ -1,0 +1,57 @@
+"""Whether a run fits into a site's privacy budget. If it does not, the owner is asked."""
+
+from dataclasses import replace
+from math import ceil
+
+from quorate.learning.privacy.accounting import cost_of
+from quorate.schemas.errors import Refused
+from quorate.schemas.experiment import Experiment, SiteData
+from quorate.schemas.policy import Policy
+from quorate.schemas.privacy import Privacy
+from quorate.schemas.site_terms import rounded_down
+from quorate.workers.governance.questions import Questions
+from quorate.workers.governance.spending import ROUNDING, RunKey, RunSpending, Spending
+
+
+def check(site: SiteData, spending: Spending, run: RunKey, experiment: Experiment, kind: str) -> None:
+    """Check a task of this kind. Raises Refused (ApprovalPending), StoreError.
+
+    The owner's yes holds for this run, until another one begins to spend or the budget changes.
+    """
+    policy, privacy = site.policy, experiment.privacy
+    is_exact = policy.accounting == "exact"
+    if not (policy.epsilon and privacy) or (is_exact and kind == "evaluate"):  # it brings the model that is paid for
+        return
+    left = _left(policy, spending, run, privacy)
+    if privacy.epsilon > left * ROUNDING:
+        facts = [run, policy.epsilon, sorted(spending.runs.keys() - {run})]
+        lack = f"has epsilon {rounded_down(left):g} of {policy.epsilon:g} left, and the run needs {privacy.epsilon:g}"
+        total = ceil(100 * _at_most(policy, spending, run, privacy) - 1e-6) / 100
+        question = f"Budget: for run {run[0]}, this site {lack}. If you approve, all runs spend up to {total:g}."
+        reason = f"this site {lack}, so its owner is asked"
+        Questions(site.private).require(run[0], experiment, "budget", facts, question=question, reason=reason)
+    elif is_exact and kind == "describe" and run not in spending.runs:
+        _check_beside_active_runs(policy, spending, run, privacy)
+
+
+def _left(policy: Policy, spending: Spending, run: RunKey, privacy: Privacy) -> float:
+    """The largest epsilon that the run may have beside all others."""
+    if policy.accounting == "exact" and run in spending.runs and spending.runs[run].is_charged_whole:
+        return max(0.0, (policy.epsilon or 0.0) - spending.charged(policy) + privacy.epsilon)
+    return spending.only(spending.runs.keys() - {run}).left(policy, privacy.delta)
+
+
+def _at_most(policy: Policy, spending: Spending, run: RunKey, privacy: Privacy) -> float:
+    """The epsilon of all runs together, if each makes all its rounds."""
+    own = spending.runs.get(run, RunSpending(privacy.epsilon))
+    whole = replace(own, updates={"all": cost_of(privacy.epsilon, privacy.delta)})
+    return Spending({key: other.completed() for key, other in spending.runs.items()} | {run: whole}).charged(policy)
+
+
+def _check_beside_active_runs(policy: Policy, spending: Spending, run: RunKey, privacy: Privacy) -> None:
+    """A new run must also fit when those that are under way have ended. If not, it would pay and then wait."""
+    active = {key: other.completed() for key, other in spending.runs.items() if other.is_active}
+    if privacy.epsilon > _left(policy, Spending(spending.runs | active), run, privacy) * ROUNDING:
+        names = ", ".join(name for name, _ in active)
+        hint = "try again a minute after it has ended, or lower privacy.epsilon"
+        raise Refused(f"this site has too little epsilon left beside what run {names} may still spend", hint=hint)
