@@ -33,6 +33,7 @@ from quorate.infra.settings import forces_cpu, read
 from quorate.infra.sites.events import EventWriter
 from quorate.infra.state_store.state import StateStore
 from quorate.infra.state_store.stream import StreamWriter
+from quorate.infra.terminal.host_commands import spelled
 from quorate.schemas.errors import ConfigError, QuorateError, StoreError
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import TaskFailure, attempt_id, read_message, to_loop
@@ -43,6 +44,7 @@ from quorate.workers.governance._announcement import TermsAnnouncer, announce_cl
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.site_file import read_site_file
+from quorate.workers.governance.summary import class_warnings
 from quorate.workers.site_start import SiteStart
 
 if TYPE_CHECKING:
@@ -297,6 +299,8 @@ def main(
     if process.is_confined:
         process.send_event("worker-online")  # so that `status` knows its protocol as soon as it has the claim
     with claim:
+        for warning in class_warnings(checked, classes) if site else ():
+            log.warning("check the classes", problem=spelled(warning))
         if site and process.is_confined:  # only with the claim is it clear that these are the site's data
             announce_classes(settings.state_url, site, checked, classes, objective)
             process.terms = TermsAnnouncer(site, checked)
@@ -385,8 +389,10 @@ def warn_if_slow(warning: str) -> Iterator[None]:
         timer.cancel()
 
 
-def serve(*, pool: bool, site: str | None, data: Path | None, **options: Any) -> int:
-    """Run `main`. A site first logs its policy, and warns if it demands less than at its last start."""
+def serve(
+    *, pool: bool, site: str | None, data: Path | None, on_look: Callable[[], None] = lambda: None, **options: Any
+) -> int:
+    """Run `main`. A site first logs its policy, and waits if its owner has to choose or to confirm something."""
     if pool or site is None or data is None:
         return main(pool=pool, site=site, data=data, **options)
     from quorate.workers.execution.site import read_site  # noqa: PLC0415
@@ -394,7 +400,7 @@ def serve(*, pool: bool, site: str | None, data: Path | None, **options: Any) ->
     settings = read()
     read_site(data)  # a mistake in the file is one line, with no policy before it
     logs.setup(settings.log, json=settings.log_json)
-    return SiteStart(site, data, as_log=logs.is_json(settings.log_json)).work(partial(main, **options))
+    return SiteStart(site, data, as_log=logs.is_json(settings.log_json)).work(partial(main, **options), on_look)
 
 
 def run(argv: Sequence[str] | None = None) -> int:

@@ -40,7 +40,7 @@ def announce_classes(
     if names or several:
         record = SentRecord(
             time=datetime.now(UTC), run=RUN, what="description", to="stream", bytes=len(sent), sha256=digest(sent),
-            content={"classes": list(names), **several},
+            protection=site.policy.level, content={"classes": list(names), **several},
         )  # fmt: skip
         Ledger(site.private).append(record)
     announce(url, name, sent, **several)

@@ -22,19 +22,15 @@ from quorate.schemas.policy import RUN_EPSILON, Policy
 from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.privacy import Enrolment, Privacy, unit_word
 from quorate.schemas.site_records import SentRecord
-from quorate.schemas.site_terms import ENROL_AGAIN, SiteTerms, rounded_down
+from quorate.schemas.site_terms import ENROL_AGAIN, SiteTerms
 from quorate.schemas.validation_errors import shorten
-from quorate.workers.governance.ledger import Charges
-from quorate.workers.governance.spending import RunKey, RunSpending, Spending
+from quorate.workers.governance.spending import ROUNDING, RunSpending, Spending
 
 if TYPE_CHECKING:
     from quorate.data.splitting.owners import Owner
 
 PRIVATE_FORMS = {"clipped_logistic": "logistic"}
 """Methods that an experiment gets in the place of another one, if it has `privacy`."""
-
-ROUNDING = 1 + 1e-9
-"""Three runs with epsilon 0.1 fit into 0.3."""
 
 
 def raise_first(broken: Iterator[Refused]) -> None:
@@ -96,42 +92,11 @@ def of_backbone(policy: Policy, backbone: Choice) -> Iterator[Refused]:
         yield Refused(message, hint=_allowed(policy.backbones))
 
 
-def of_budget(policy: Policy, charges: Charges, run: tuple[str, str], epsilon: float) -> Iterator[Refused]:
-    """Whether the epsilon of a run fits beside that of all others. run: as the key of its charge."""
-    spent = fsum(charge for other, charge in charges.items() if other != run)
-    if policy.epsilon and spent + epsilon > policy.epsilon * ROUNDING:
-        yield _lacking_budget(policy, max(0.0, policy.epsilon - spent), epsilon)
-
-
-def of_exact_budget(policy: Policy, spending: Spending, run: RunKey, privacy: Privacy) -> Iterator[Refused]:
-    """Whether a whole run fits beside what all others have released."""
-    if run in spending.runs and spending.runs[run].is_charged_whole:
-        left = (policy.epsilon or 0.0) - spending.charged(policy) + privacy.epsilon
-    else:
-        left = spending.only(spending.runs.keys() - {run}).left(policy, privacy.delta)
-    if privacy.epsilon > left * ROUNDING:
-        yield _lacking_budget(policy, max(0.0, rounded_down(left)), privacy.epsilon)
-
-
-def of_active_runs(policy: Policy, spending: Spending, run: RunKey, privacy: Privacy) -> Iterator[Refused]:
-    """Whether a new run also fits when those that are under way have ended. If not, it would pay and then stop."""
-    active = {key: other.completed() for key, other in spending.runs.items() if other.is_active}
-    if run not in spending.runs and any(of_exact_budget(policy, Spending(spending.runs | active), run, privacy)):
-        names = ", ".join(name for name, _ in active)
-        hint = "try again a minute after it has ended, or lower privacy.epsilon"
-        yield Refused(f"this site has too little epsilon left beside what run {names} may still spend", hint=hint)
-
-
 def of_release(spending: Spending, record: SentRecord, privacy: Privacy) -> Iterator[Refused]:
     """Whether an update stays within the epsilon of its run, even if the record of the answers is out of date."""
     earlier = spending.runs.get((record.run, record.experiment), RunSpending()).updates
     if fsum((earlier | {record.release: record.cost}).values()) > cost_of(privacy.epsilon, privacy.delta) * ROUNDING:
         yield Refused(f"another update would take this site beyond epsilon {privacy.epsilon:g} in run {record.run}")
-
-
-def _lacking_budget(policy: Policy, left: float, needed: float) -> Refused:
-    message = f"this site has epsilon {left:.6g} of {policy.epsilon:g} left, and the run needs {needed:g}"
-    return Refused(message, hint="lower privacy.epsilon" if left else "")
 
 
 def of_clients(site: SiteData, clients: Iterable[str]) -> Iterator[Refused]:
