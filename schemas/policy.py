@@ -39,8 +39,6 @@ class Policy(Frozen):
     methods: the methods that a run may use; null allows all.
     backbones: the backbones that a run may use, each as a plugin, a name on the hub, `MODEL:TAG` or a path of weights.
     masks: refuse runs without `secure_aggregation`.
-    same_members: demand masks, and the same owners in every sum of a run, which then waits for all of them. The site
-    also refuses a run whose first sum would single it out (docs/masked-rounds.md).
     epsilon: with `noise`, the privacy budget of all runs together.
     delta: with `noise`, the largest delta that a run may use.
     unit: with `noise`, `auto` demands privacy per patient where the data name one, and else per image. `group` demands
@@ -57,15 +55,12 @@ class Policy(Frozen):
     cross_validation: whether runs may get sums for each fold. If not, or with a `min_count`, the site keeps its
     validation and test images out of the training, and the other sites cross-validate without it. With false, the site
     also refuses `cca`, which sums its validation images.
-    share_lone_labels: a run with secure aggregation may learn a label that fewer than `rounds.floor` owners record.
-    This site's sums for that label are then hidden among fewer owners, or not at all.
     """
 
     protection: Level | None = None
     methods: tuple[Shown, ...] | None = None
     backbones: tuple[Shown, ...] | None = None
     masks: bool = False
-    same_members: bool = False
     epsilon: float | None = Field(default=BUDGET, gt=0)
     delta: float = Field(default=DELTA, gt=0, le=0.1)
     unit: Literal["auto", "image", "group"] = "auto"
@@ -76,7 +71,6 @@ class Policy(Frozen):
     share_own_model: bool = False
     inner_blocks: bool = True
     cross_validation: bool = True
-    share_lone_labels: bool = False
 
     @model_validator(mode="before")
     @classmethod
@@ -89,7 +83,7 @@ class Policy(Frozen):
         of_noise = (self.epsilon, self.delta, self.unit, self.accounting)
         if self.level != "noise" and of_noise != (None, DELTA, "auto", "exact"):
             raise ValueError("`epsilon`, `delta`, `unit` and `accounting` need `protection: noise`")
-        if self.level == "none" and (self.masks or self.same_members):
+        if self.level == "none" and self.masks:
             raise ValueError("`masks: true` contradicts `protection: none`: delete one of them")
         if self.share_own_model and self.protection in ("noise", "masks"):
             raise ValueError("an own model has neither mask nor noise: leave out `share_own_model`")
@@ -113,7 +107,7 @@ class Policy(Frozen):
     @property
     def needs_masks(self) -> bool:
         """Whether only masked updates may leave."""
-        return self.masks or self.same_members or self.level == "masks"
+        return self.masks or self.level == "masks"
 
     @property
     def allows_all_counts(self) -> bool:
@@ -132,7 +126,6 @@ class Policy(Frozen):
     def lines(self) -> list[str]:
         """The policy in a few short lines for its owner."""
         shared = ["a model of this site's images alone may go to other sites"] if self.share_own_model else []
-        shared += ["masks need not hide the sums of labels that few owners record"] if self.share_lone_labels else []
         return [f"protection {self.level}, so {_WHAT_LEAVES[self.level]}", *self._rules(), *shared]
 
     def _rules(self) -> Iterator[str]:
@@ -145,8 +138,6 @@ class Policy(Frozen):
             yield "no cross-validation: validation and test images stay out of the training"
         if self.needs_masks:
             yield "only masked updates leave"
-        if self.same_members:
-            yield "every masked sum of a run has the same members, and its first sum may not single this site out"
         if self.epsilon:
             unit = unit_word(self.unit)
             whose = "together" if self.accounting == "exact" else "each"
@@ -165,6 +156,6 @@ def _with_level(values: dict[str, object]) -> dict[str, object]:
     values = {key: value for key, value in values.items() if key not in unset}
     if "protection" not in values and "epsilon" in values:
         return {"protection": "noise", "accounting": "sum", "unit": "image"} | values
-    if values.get("masks") is True or values.get("same_members") is True:
+    if values.get("masks") is True:
         values.setdefault("protection", "masks")
     return values if values.get("protection", "noise") == "noise" else {"epsilon": None} | values

@@ -14,7 +14,6 @@ from itertools import count
 from pathlib import Path
 
 import click
-import yaml
 
 from benchmarks.peers import processes
 from benchmarks.stragglers import signals
@@ -23,7 +22,6 @@ from benchmarks.stragglers.line import Line
 from quorate.infra import settings
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.free_ports import free_port
-from quorate.workers.governance.site_file import SITE_FILE
 
 QUORATE = (sys.executable, "-m", "quorate")
 KEY_HOLDER, STARTS_WITHIN_S = "keys", 180.0
@@ -129,7 +127,6 @@ class Federation:
         warm_method = case.method if case.method in BACKBONES else "fedclip"  # the fastest with the same features
         if missing := [name for name in (*self.sites, KEY_HOLDER) if name not in self.members]:
             self._join(missing)
-        self._set_policy({"same_members": True} if case.has_same_members else {})
         if missing or self._warm_method != warm_method:
             self._warm_up(warm_method)
 
@@ -195,17 +192,6 @@ class Federation:
             words += [] if name == KEY_HOLDER else [str(self.images / name), "--protection=none"]
         env = self.env | env | {"QUORATE_PROXY": f"http://127.0.0.1:{self.line.port}" if name == self.troubled else ""}
         return start(f"{name}-{next(self._numbers)}", [*QUORATE, *words], self.root / "logs", env=env, cwd=folder)
-
-    def _set_policy(self, policy: dict[str, bool]) -> None:
-        """Restart the first site with this policy, unless it has it."""
-        file = self.root / "sites" / self.sites[0] / SITE_FILE
-        written = yaml.safe_load(file.read_bytes())
-        if written.get("policy", {}) != policy:
-            self._wait_until_idle()
-            self.kill(self.sites[0])
-            file.write_text(yaml.safe_dump(written | {"policy": policy}), encoding="utf-8")
-            self._join(self.sites[:1])
-            self._warm_method = ""
 
     def _write_experiment(self, method: str) -> None:
         """With a key holder, `quorate init` turns masks on."""

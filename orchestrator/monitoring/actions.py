@@ -53,8 +53,6 @@ def after_failure(run: str, reason: str) -> Action:
 
 
 def _cure(run: str, site: str, trouble: Trouble) -> Action:
-    if site == COORDINATOR:
-        return Action(trouble.kind, site, f"decide about run {run}, which has paused: {trouble.reason}", run)
     party = "it" if site == KEY_HOLDER else "the site"
     start = RESTART if trouble.is_hung else f"start {party}"
     texts = {

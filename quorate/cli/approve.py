@@ -1,6 +1,5 @@
 """`quorate approve`: the owner of a site reads experiments, and approves or refuses them. Never imports torch."""
 
-import sys
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -27,7 +26,6 @@ from quorate.workers.governance.approvals import SHOWN, Approvals, experiment_ha
 from quorate.workers.governance.last_start import LastStart
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.questions import Questions
-from quorate.workers.governance.refusal_cost import refusal_cost
 from quorate.workers.governance.site_file import SITE_FILE, read_site_file
 from quorate.workers.governance.summary import summary
 
@@ -68,14 +66,12 @@ def approve(
         if yes or revoke or refuse:
             raise ConfigError("name the experiment by its run or its hash", hint=Command("approve") + " lists them")
         _print_list(here.private, is_required=here.policy.approve)
-        if any(_state(here.private, sha256, one.experiment) == "waits" for sha256, one in approvals.requests().items()):
-            _warn_of_refusing(here.private)
         return
     sha256, request = _find(approvals.requests(), experiment, here.private)
     if revoke:
         _revoke(here, sha256)
     elif refuse:
-        _refuse(approvals, sha256, refusal_cost(here.private), is_sure=yes)
+        _refuse(approvals, sha256)
     else:
         run = None if len(experiment) >= SHOWN and sha256.startswith(experiment) else experiment
         _ask(request, Questions(here.private).unanswered(sha256, run), site or SITE_FILE, is_sure=yes)
@@ -83,8 +79,6 @@ def approve(
 
 def _revoke(here: SiteData, sha256: str) -> None:
     approvals = Approvals(here.private)
-    if here.policy.approve and approvals.is_covered(sha256):
-        _warn_of_refusing(here.private)
     approvals.revoke(sha256)
     Questions(here.private).revoke(sha256)
     click.echo(f"experiment {sha256[:SHOWN]} is not approved any more, nor refused")
@@ -101,8 +95,6 @@ def _ask(request: ApprovalRequest, questions: Sequence[Question], site: Path, *,
         click.echo()
         _print_summary(request, here)
     _warn_of_weak_units(request.experiment, site)
-    if not is_sure:
-        _warn_of_refusing(here.private)
     for question in questions:
         print_lines(formatting.stdout(), formatting.plain(question.text), wrap=True)
     if not (is_sure or _is_confirmed(f"Approve experiment {sha256[:SHOWN]}?", "the experiment is not approved")):
@@ -115,18 +107,7 @@ def _ask(request: ApprovalRequest, questions: Sequence[Question], site: Path, *,
     click.echo(f"approved {sha256[:SHOWN]}: the site works for it from the next task on")
 
 
-def _warn_of_refusing(private: Path) -> None:
-    if cost := refusal_cost(private):
-        print_warning(cost)
-
-
-def _refuse(approvals: Approvals, sha256: str, cost: str, *, is_sure: bool) -> None:
-    """A person is asked once more if the refusal has a cost. A script is only warned."""
-    if cost:
-        print_warning(cost)
-    if cost and not is_sure and sys.stdin.isatty() and not click.confirm("Refuse anyway?"):
-        click.echo("nothing has changed")
-        return
+def _refuse(approvals: Approvals, sha256: str) -> None:
     approvals.refuse(sha256)
     click.echo(f"refused {sha256[:SHOWN]}: the coordinator is told when its run next asks this site")
 
@@ -227,8 +208,6 @@ def _exposure_of(experiment: Experiment, site: Path, policy: Policy) -> Iterator
     if privacy := experiment.privacy:
         shown = "this run adds to the earlier model" if experiment.start_from else "the model shows"
         yield f"privacy per {unit_word(privacy.unit)} with epsilon {privacy.epsilon:g} limits what {shown}"
-        if privacy.noise_by == "server":
-            yield "the coordinator adds the noise, so it sees the updates, or with masks their sums, without noise"
         return
     if experiment.method_profile.sums_validation_images:
         yield from _exposure.of_captions(policy)

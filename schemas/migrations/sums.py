@@ -18,8 +18,10 @@ SERVER_NOISE = "noise that the coordinator adds"
 
 
 def policy(values: Any) -> Any:
-    """Return a site's `Policy` without the key that allowed split numbers. A site.yaml may have it too."""
-    return without(values, "split_numbers")
+    """Return a site's `Policy` without the keys that a level covers. A site.yaml may have them too."""
+    if isinstance(values, dict) and values.get("same_members") not in (None, False):
+        values = values | {"masks": values["same_members"]}
+    return without(values, "split_numbers", "same_members", "share_lone_labels")
 
 
 def deleted_behaviour(

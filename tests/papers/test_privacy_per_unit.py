@@ -136,7 +136,7 @@ def test_no_image_affects_the_part_of_another() -> None:
 def test_one_line_turns_logistic_into_its_private_form() -> None:
     data = {"name": "shapes", "partition": {"name": "iid", "params": {"clients": 4}}}
     made = read(FILE | {"data": data, "rounds": {"versions": 7, "in_flight": 4, "quorum": 3, "floor": 2}}, None, {})
-    assert (made.method.name, made.privacy.participations, made.privacy.noise_by) == ("clipped_logistic", 7, "clients")
+    assert (made.method.name, made.privacy.participations) == ("clipped_logistic", 7)
     assert not any("times the noise" in warning for warning in privacy_warnings(plan(made)))
     masked = made.model_copy(update={"secure_aggregation": SecureAggregation()})
     assert any("4 owners add 1.4 times the noise" in warning for warning in privacy_warnings(plan(masked)))

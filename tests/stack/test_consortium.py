@@ -52,10 +52,10 @@ def words(consortium: Coordinator, line: str, where: str = "coordinator", status
     return " ".join(consortium.type(line, where, status).split())
 
 
-def decide(consortium: Coordinator, run: str, option: str) -> str:
-    """Answer at south when it is asked. Returns what its owner has read before and meanwhile."""
+def decide(consortium: Coordinator, run: str, option: str) -> None:
+    """Answer at south when it is asked."""
     eventually(lambda: f" {run} logistic waits" in words(consortium, "quorate approve", "south"), "south is asked")
-    return words(consortium, "quorate approve", "south") + words(consortium, f"quorate approve {run} {option}", "south")
+    consortium.type(f"quorate approve {run} {option}", "south")
 
 
 def report(consortium: Coordinator, run: str) -> dict:
@@ -64,33 +64,21 @@ def report(consortium: Coordinator, run: str) -> dict:
 
 def test_three_runs(consortium: Coordinator) -> None:
     consortium.type(SUBMIT)
-    assert "refusal" not in decide(consortium, "joint", "--yes"), "a refusal would not reveal anything yet"
+    decide(consortium, "joint", "--yes")
     consortium.type("quorate watch joint")
-    assert report(consortium, "joint")["cross_validated"] and "exposures" not in report(consortium, "joint")
+    assert not report(consortium, "joint").get("cross_validated"), "a masked run has no folds"
 
     add_images(consortium, "new")
     said = words(consortium, f"{SUBMIT} --name grown --set start_from=joint")
     decide(consortium, "grown", "--yes")
     said += words(consortium, "quorate watch grown")
-    assert "120 training images at 4 sites have changed" in said
-    assert "warning" not in said and not report(consortium, "grown").keys() & {"exposures", "warnings"}
+    assert "warning" not in said and "warnings" not in report(consortium, "grown")
 
     consortium.type(f"{SUBMIT} --name third --set start_from=grown")
-    assert "a refusal can expose this site" in decide(consortium, "third", "--refuse")
-    eventually(lambda: "quorate agree third south" in words(consortium, "quorate runs"), "the run pauses")
-    assert "worker gone" not in (consortium.root / "coordinator/.quorate/service/runs/third/events.jsonl").read_text()
-    assert not (consortium.root / "coordinator/runs/third/report.json").exists()
-    assert "south" in words(consortium, "quorate agree third soutj", status=2)
-    consortium.type("quorate agree third south")
+    decide(consortium, "third", "--refuse")
     consortium.type("quorate watch third")
     assert "third: south did not take part: its owner has refused" in words(consortium, "quorate runs")
     worries = words(consortium, "quorate watch third").split("Watch out:")[1]
     assert worries.startswith(" - south did not take part: its owner has refused")
-    assert "singles out south" in worries
-    eventually(lambda: "singles out south" in words(consortium, "quorate ledger", "south"), "south is told")
-
-    said = words(consortium, f"{SUBMIT} --name fourth --set sites=[east,north,west] --set start_from=third")
-    said += words(consortium, "quorate watch fourth")
-    assert "singles out" not in said and "already exposed south" in said
-    for run in ("joint", "grown", "third", "fourth"):
+    for run in ("joint", "grown", "third"):
         assert "none missing (finished)" in words(consortium, f"quorate audit {run}")

@@ -404,7 +404,6 @@ def submit_endless(coordinator: Coordinator, name: str) -> None:
     """Return when masked `logistic` at north and south has made a version."""
     (coordinator.root / "coordinator/endless.yaml").write_text(ENDLESS)
     coordinator.type(f"quorate submit endless.yaml --name {name}")
-    coordinator.type(f"quorate agree {name} north south west")  # sums of two, which also differ from those of `joint`
     job = Spool(coordinator.root / "coordinator" / FOLDER).job(name)
     eventually(lambda: (progress := job.progress()) and progress.version, "the run has a version")
 

@@ -34,7 +34,6 @@ POLICIES = [
     ("protection", {}, NONE, 'was "noise", and is now "none"'),
     ("protection", MASKS, NONE, 'was "masks"'),
     ("masks", NOISE | {"masks": True}, NOISE, "was true, and is now false"),
-    ("same_members", {"same_members": True}, MASKS, "was true"),
     ("epsilon", {"epsilon": 3}, {"epsilon": 8.5}, "was 3, and is now 8.5"),
     ("epsilon", NOISE | {"epsilon": 3}, {}, "was 3, and is now 16"),
     ("delta", {"epsilon": 3}, {"epsilon": 3, "delta": 0.01}, "was 1e-05, and is now 0.01"),
@@ -47,7 +46,6 @@ POLICIES = [
     ("share_own_model", NONE, NONE | {"share_own_model": True}, "was false"),
     ("inner_blocks", {"inner_blocks": False}, {}, "was false"),
     ("cross_validation", {"cross_validation": False}, {}, "was false"),
-    ("share_lone_labels", {}, {"share_lone_labels": True}, "was false"),
 ]
 WEAKENINGS = [
     *((f"policy.{key}", {"policy": strict}, {"policy": weak}, says) for key, strict, weak, says in POLICIES),

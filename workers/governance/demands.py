@@ -94,7 +94,6 @@ POLICY_IS_WEAKER: dict[str, Callable[[Policy, Policy], bool]] = {
     "methods": lambda old, new: _allows_more(old.methods, new.methods),
     "backbones": lambda old, new: _allows_more(old.backbones, new.backbones),
     "masks": lambda old, new: old.masks and not new.needs_masks,
-    "same_members": lambda old, new: old.same_members and not new.same_members,
     "epsilon": lambda old, new: _both_have_budgets(old, new) and (new.epsilon or 0) > (old.epsilon or 0),
     "delta": lambda old, new: _both_have_budgets(old, new) and new.delta > old.delta,
     "unit": lambda old, new: _both_have_budgets(old, new) and _is_lower(_UNITS, old.unit, new.unit),
@@ -105,7 +104,6 @@ POLICY_IS_WEAKER: dict[str, Callable[[Policy, Policy], bool]] = {
     "share_own_model": lambda old, new: new.share_own_model and not old.share_own_model,
     "inner_blocks": lambda old, new: new.inner_blocks and not old.inner_blocks,
     "cross_validation": lambda old, new: new.cross_validation and not old.cross_validation,
-    "share_lone_labels": lambda old, new: new.share_lone_labels and not old.share_lone_labels,
 }
 """For each key of the policy: whether the new policy demands less there. Exact accounting lets more runs fit."""
 

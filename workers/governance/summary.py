@@ -77,9 +77,8 @@ def _protection(experiment: Experiment, site: SiteData) -> str:
     if experiment.evaluate.all_images:
         return "none: the coordinator sees your exact scores"
     if privacy:
-        noise = "noise added by the coordinator" if privacy.noise_by == "server" else "noise"
         masks = "masks, and " if is_masked else ""
-        return f"{masks}{noise} (epsilon {privacy.epsilon:g} per {unit_word(privacy.unit)})"
+        return f"{masks}noise (epsilon {privacy.epsilon:g} per {unit_word(privacy.unit)})"
     if not is_masked:
         return "none: the coordinator sees your updates"
     if not site.key_holder:
@@ -90,9 +89,6 @@ def _protection(experiment: Experiment, site: SiteData) -> str:
 def _risk(experiment: Experiment, site: SiteData) -> str:
     if experiment.evaluate.all_images:
         return "the scores of a few images can show their labels"
-    if experiment.privacy and experiment.privacy.noise_by == "server":
-        shown = "this run adds to the model" if experiment.start_from else "the model shows"
-        return f"epsilon limits what {shown}, not what the coordinator sees"
     if experiment.privacy and experiment.secure_aggregation and not site.key_holder:  # each adds a share of the noise
         return "not enrolled: the coordinator may see your updates with less noise"
     if experiment.privacy:
