@@ -199,7 +199,7 @@ def store_experiment(experiment: Experiment, runtime: Runtime, run: str) -> None
     last, final = commits.last(), commits.final()
     preflight.check_extension(known, loader.plan(experiment), run, last.version if last else 0)
     is_longer = experiment.rounds.versions > known.rounds.versions
-    if final and final.status == "finished" and not is_longer and not _has_ended_early(final):
+    if final and final.status == "finished" and not commits.cleared() and not is_longer and not _has_ended_early(final):
         hint = "raise rounds.versions too, or choose another " + Flag("name")
         raise ConfigError(f"run {run} has finished", hint=hint)
     more_versions.reopen(commits, experiment)

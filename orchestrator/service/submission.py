@@ -73,6 +73,8 @@ def _hand_over(job: Job, plan: Plan, need: Need | None) -> str:
         experiment = experiment.continuing(known)
         plan = replace(plan, experiment=experiment)
         if runs.is_extension(known, experiment):
+            if _status(job, known) == "finished" and not more_versions.keeps_sums(known):
+                raise more_versions.without_sums(job.name)
             preflight.check_extension(known, plan, job.name, progress.version if progress else 0)
         elif job.is_open() and not job.is_cancelled() and runs.continues(known, experiment):
             return "was submitted before, and goes on"
@@ -89,11 +91,12 @@ def _has_finished(job: Job, plan: Plan) -> str:
     report = read_report(FOLDER / job.name / REPORT)
     if cost := cost_of_repeating(plan.experiment, report.privacy):
         return advise("{}. Without {}, {}", said, Flag("name"), cost)
+    can_grow = more_versions.keeps_sums(plan.experiment)
     longer = "add " + Flag("set", {"rounds.versions": 2 * plan.experiment.rounds.versions})
     missing = report.missing
     if not (absent := sorted({one.site for one in missing if one.site and one.never_counted and not one.refused})):
-        return f"{said}. To train more, {longer}, or {new_run}"
-    cure = new_run if preflight.needs_all_sites(plan) else f"{longer}, or {new_run}"
+        return f"{said}. To train more, " + (f"{longer}, or {new_run}" if can_grow else new_run)
+    cure = new_run if preflight.needs_all_sites(plan) or not can_grow else f"{longer}, or {new_run}"
     cost = f". Comparing the masked sums then exposes {listed(absent)}" if plan.experiment.secure_aggregation else ""
     return f"{said}. To train with {listed(absent)} too, {cure}{cost}"
 

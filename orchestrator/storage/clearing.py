@@ -15,9 +15,8 @@ from quorate.schemas.run_records import Cleared, Final
 
 
 def is_due(experiment: Experiment, final: Final) -> bool:
-    """Whether the run gives up its sums. A simulation keeps them, and so does a migrated run."""
-    is_kept = experiment.rounds.keep_sums or experiment.legacy or more_versions.is_resumable(final.code)
-    return bool(experiment.sites) and not is_kept
+    """Whether the run gives up its sums."""
+    return not (more_versions.keeps_sums(experiment) or more_versions.is_resumable(final.code))
 
 
 def clear(commits: Commits, experiment: Experiment, *, keeps_models: bool = False) -> None:

@@ -37,6 +37,17 @@ def is_resumable(code: str) -> bool:
     return code in (RunFailed.code, QuorumError.code)
 
 
+def keeps_sums(experiment: Experiment) -> bool:
+    """Whether a run still has its sums when it has ended for good. A simulation does, and so does a migrated run."""
+    return bool(experiment.rounds.keep_sums or experiment.legacy or not experiment.sites)
+
+
+def without_sums(run: str) -> ConfigError:
+    """Return the error for a finished run that is asked for more, and has deleted its sums."""
+    hint = f"start a new run with start_from: {run}; with rounds.keep_sums: true, that one can be extended"
+    return ConfigError(f"run {run} cannot go on, because its sums were deleted at its end", hint=hint)
+
+
 def reopen(commits: Commits, experiment: Experiment) -> None:
     """Let a run go on with this experiment. A crash in between leaves a run that can go on, too.
 
@@ -48,8 +59,7 @@ def reopen(commits: Commits, experiment: Experiment) -> None:
         ended = "has failed" if final.status == "failed" else "was cancelled"
         raise ConfigError(f"run {commits.run} {ended}, so it gets no more versions")
     if commits.cleared():
-        hint = f"start a new run with start_from: {commits.run}; with rounds.keep_sums: true, that one can be extended"
-        raise ConfigError(f"run {commits.run} cannot go on, because its sums were deleted at its end", hint=hint)
+        raise without_sums(commits.run)
     if final is not None and last is not None and not _is_complete(commits.blobs, last):
         hint = f"start a new run from its result: start_from: {commits.run}"
         raise ConfigError(f"run {commits.run} cannot go on, because its last updates were deleted", hint=hint)

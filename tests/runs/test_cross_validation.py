@@ -194,7 +194,7 @@ def test_a_policy_without_cross_validation_also_keeps_the_validation_images_out_
 
 def test_an_approval_without_the_key_keeps_the_split_and_one_that_is_revoked_stops_the_folds(tmp_path):
     federation, approvals = Federation(tmp_path, policy={"approve": True}), Approvals(tmp_path / "north/private")
-    keys = AT_SITES | {"evaluate": {"alone": False}, "pause_s": 0}
+    keys = AT_SITES | {"evaluate": {"alone": False}, "pause_s": 0, "rounds": ROUNDS | {"keep_sums": True}}
     asked = experiment(sites=("north", "south"), **keys)
     approvals.folder.mkdir(parents=True)
     approvals.approve(experiment_hash(asked.with_all_labels(False)))
@@ -202,7 +202,7 @@ def test_an_approval_without_the_key_keeps_the_split_and_one_that_is_revoked_sto
     approvals.approve(experiment_hash(asked))
     assert images_tested(federation.run("after", **keys)) == {"north": 30, "south": 30}
     approvals.revoke(experiment_hash(asked))
-    report = federation.run("after", **keys | {"rounds": ROUNDS | {"versions": 3}}).report
+    report = federation.run("after", **keys | {"rounds": keys["rounds"] | {"versions": 3}}).report
     assert report.version == 2 and "no longer allows cross-validation" in " ".join((report.reason, *report.warnings))
 
 

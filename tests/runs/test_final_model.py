@@ -14,7 +14,7 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.service import submission
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import kept_versions, run_folder
-from quorate.schemas.errors import BusError
+from quorate.schemas.errors import BusError, ConfigError
 from quorate.schemas.experiment import WEEK_S
 from quorate.workers.governance.approvals import Approvals
 from quorate.workers.governance.kept_results import KeptResults
@@ -39,10 +39,10 @@ def deliveries(sites):
     return [(task, expires) for task, expires in sites.queues["south"] if task.kind == "evaluate"]
 
 
-def connect(sites):
-    """Let south do the last such task. Returns what it has logged."""
+def connect(sites, place=-1):
+    """Let south do such a task, by default the last. Returns what it has logged."""
     with capture_logs() as logged:
-        sites.runtime().bus._worker("south").handle(deliveries(sites)[-1][0].model_dump_json())
+        sites.runtime().bus._worker("south").handle(deliveries(sites)[place][0].model_dump_json())
     return logged
 
 
@@ -107,7 +107,7 @@ def test_a_site_that_has_refused_or_has_joined_gets_no_such_task(sites, trouble)
 def test_a_resumed_run_replaces_no_result_that_a_late_site_has_made(sites):
     sites.troubles = [Trouble("south", "evaluate", 2, inf)]
     sites.run(joint(**SHORT))
-    connect(sites)
+    connect(sites, -2)  # the evaluation, which a delivery follows
     own = KeptResults(sites.root / "south").read("r", 2)
     sites.run(joint(**SHORT))
     connect(sites)
@@ -176,21 +176,25 @@ def test_a_crash_near_the_end_does_not_lose_the_model(images, tmp_path, sweep):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("is_masked", [False, True])
-def test_submit_says_what_takes_the_site_into_a_finished_run(sites, tmp_path, monkeypatch, is_masked):
+@pytest.mark.parametrize(("is_masked", "keeps"), [(False, True), (True, True), (False, False)])
+def test_submit_says_what_takes_the_site_into_a_finished_run(sites, tmp_path, monkeypatch, is_masked, keeps):
     monkeypatch.chdir(tmp_path)
-    changes = {"method": "logistic", "secure_aggregation": is_masked, "pause_s": 5, "rounds": {"versions": 10}}
+    changes = {"method": "logistic", "secure_aggregation": is_masked, "pause_s": 5}
+    changes["rounds"] = {"versions": 10, "keep_sums": keeps}
     made = joint(**changes)
     job, _ = submission.submit(Spool(), plan(made), "r")
     run_folder.save(without_south(sites, changes), made)
     monkeypatch.setattr(type(job), "is_open", lambda _: False)
     _, said = submission.submit(Spool(), plan(made), "r")
     assert "finished" in said and "south" in said and "--name" in said
-    assert ("rounds.versions=20" in said) != is_masked
-    if not is_masked:
+    assert ("rounds.versions=20" in said) == (keeps and not is_masked)
+    longer = plan(joint(**changes | {"rounds": changes["rounds"] | {"versions": 20}}))
+    if not keeps:
+        with pytest.raises(ConfigError, match="sums were deleted"):
+            submission.submit(Spool(), longer, "r")
+    elif not is_masked:
         sites.troubles, runtime = [], sites.runtime()
         runtime.bus.clock.catch_up(2 * WEEK_S)
-        longer = plan(joint(**changes | {"rounds": {"versions": 20}}))
         assert runs.execute(longer, runtime, "r", ignore).report.ledger["south"].accepted
 
 

@@ -8,7 +8,7 @@ from tests.support.hospitals import BACKBONE, SITES, Federation, assert_sites_su
 from tests.support.small_runs import events
 
 FOUR = (*SITES, "west")
-ALL_VERSIONS = {"rounds": {"tolerance": None}, "evaluate": {"every": 0}}
+ALL_VERSIONS = {"rounds": {"tolerance": None, "keep_sums": True}, "evaluate": {"every": 0}}
 
 
 @pytest.fixture(scope="module")
@@ -40,10 +40,11 @@ def test_logistic_learns_from_a_site_that_joins(images, tmp_path):
 
 def test_a_finished_run_needs_more_versions_for_it(images, tmp_path):
     sites = Federation(tmp_path, images)
-    sites.run(recommended(SITES, 1))
+    keys = {"rounds": {"keep_sums": True}}
+    sites.run(recommended(SITES, 1, **keys))
     with pytest.raises(ConfigError, match=r"has finished \(raise rounds.versions too"):
-        sites.run(recommended(FOUR, 1))
-    assert sites.run(recommended(FOUR, 2)).report.ledger["west"].accepted == 1
+        sites.run(recommended(FOUR, 1, **keys))
+    assert sites.run(recommended(FOUR, 2, **keys)).report.ledger["west"].accepted == 1
 
 
 def test_masks_say_what_they_do_not_allow(images, tmp_path):
