@@ -12,6 +12,14 @@ from quorate.schemas.privacy import unit_word
 DELTA = 1e-5
 RUN_EPSILON, BUDGET = 8.0, 16.0
 """The defaults at the level `noise`: the epsilon of one run, and that of all runs together."""
+MASKS_MIN_COUNT = 5
+"""The least `min_count` at the level `masks`."""
+FEWEST_ADAM_STEPS = 3
+"""At that level. A first step moves each number up or down by `lr`, and a weighted sum tells who went which way.
+
+Three owners with 29 to 56 images trained FedCLIP's gate on `small`. After 1, 2 and 3 steps, the sum gave 98 to 99 %,
+79 to 92 % and 70 to 89 % of an owner's signs. The sign of the sum alone gave 69 to 89 %. (One seed, CPU.)
+"""
 
 Level = Literal["noise", "masks", "none"]
 """How a site protects what leaves it, from the highest level to the lowest."""
@@ -38,7 +46,7 @@ class Policy(Frozen):
     (`masks`), or its own updates (`none`). Without this key, `epsilon` chooses `noise`, and `masks` chooses `masks`.
     methods: the methods that a run may use; null allows all.
     backbones: the backbones that a run may use, each as a plugin, a name on the hub, `MODEL:TAG` or a path of weights.
-    masks: refuse runs without `secure_aggregation`.
+    masks: refuse runs without `secure_aggregation`, or without the same owners in every sum.
     epsilon: with `noise`, the privacy budget of all runs together.
     delta: with `noise`, the largest delta that a run may use.
     unit: with `noise`, `auto` demands privacy per patient where the data name one, and else per image. `group` demands
@@ -48,6 +56,7 @@ class Policy(Frozen):
     except that a run adds its own if the ledger lacks its noise. A policy with `epsilon` but without `protection` has
     `sum`, and the unit `image`.
     per_class: whether scores per class may leave. min_count: the smallest number of images that may be reported.
+    With `masks` it is at least 5, and a class needs so many patients or images in training.
     approve: each experiment waits for `quorate approve`.
     share_own_model: a model of this site's images alone may go to other sites, and theirs are scored here.
     inner_blocks: whether runs may have `model.inner_blocks`, whose sums show more of the images. False also refuses
@@ -110,18 +119,23 @@ class Policy(Frozen):
         return self.masks or self.level == "masks"
 
     @property
+    def smallest_count(self) -> int:
+        """The `min_count` that the site enforces."""
+        return max(self.min_count, MASKS_MIN_COUNT) if self.level == "masks" else self.min_count
+
+    @property
     def allows_all_counts(self) -> bool:
         """Whether any count may leave, however small it is, and also by class."""
-        return self.per_class and self.min_count == 1
+        return self.per_class and self.smallest_count == 1
 
     @property
     def allows_folds(self) -> bool:
         """Whether sums of a fifth of the images may leave. They could be of fewer than `min_count`."""
-        return self.cross_validation and self.min_count == 1
+        return self.cross_validation and self.smallest_count == 1
 
     def is_too_few(self, count: float) -> bool:
         """Whether a number of images is too small to be reported. Zero is not."""
-        return 0 < count < self.min_count
+        return 0 < count < self.smallest_count
 
     def lines(self) -> list[str]:
         """The policy in a few short lines for its owner."""
@@ -144,8 +158,8 @@ class Policy(Frozen):
             yield f"all runs spend epsilon {self.epsilon:g} per {unit} at most, with delta {self.delta:g} {whose}"
         if not self.per_class:
             yield "no scores per class leave"
-        if self.min_count > 1:
-            yield f"no count below {self.min_count} images leaves"
+        if self.smallest_count > 1:
+            yield f"no count below {self.smallest_count} images leaves"
         if self.approve:
             yield "each experiment waits for `quorate approve`"
 

@@ -9,6 +9,7 @@ from quorate.schemas.base import Frozen, Name, Sha256
 from quorate.schemas.experiment import Setting, StoredExperiment
 from quorate.schemas.messages import ClientResult, Count, Split
 from quorate.schemas.policy import Level
+from quorate.schemas.privacy import MaskedSum
 from quorate.schemas.scores.untested import SiteTest
 
 Sent = Literal["description", "model", "update", "answer", "refusal", "failure", "images", "own_model"]
@@ -29,6 +30,7 @@ class SentRecord(Frozen):
     epsilon: the budget of the whole run, in the lines that may spend of it. content: all that was sent except tensors.
     noise_multiplier, release: of a Gaussian release per image or group, and its id, which a repetition shares.
     delta: that of the run, in the line of such an update.
+    masked_sum: of an update at the level `masks`. It stays at the site.
     split_numbers: the masked numbers left in parts, whose sums show more than the total. Only stored lines have it.
     """
 
@@ -47,6 +49,7 @@ class SentRecord(Frozen):
     bytes: Count
     sha256: Sha256
     masked: bool = False
+    masked_sum: MaskedSum | None = Field(default=None, exclude_if=operator.not_)
     split_numbers: bool = Field(default=False, exclude_if=operator.not_)
     epsilon: float | None = Field(default=None, ge=0)
     noise_multiplier: float | None = Field(default=None, gt=0, exclude_if=operator.not_)

@@ -1,6 +1,7 @@
 """What a run with several labels does about those that only some owners record.
 
 Only these owners add to the sums of such a label. So masks hide its sums only if they are at least `rounds.floor`.
+If a site demands the same members in every sum, that floor is all owners.
 """
 
 from collections import Counter
@@ -13,7 +14,7 @@ from quorate.schemas.names import reading, unknown_names
 
 MOST_NAMED = 8
 
-CURES = "lower rounds.floor, or leave out secure_aggregation"
+CURES = "record them at more sites; unless a site demands masks, a lower rounds.floor helps too"
 
 
 def exposed_labels(sites: Iterable[Description], floor: int, clients: Collection[str] | None = None) -> set[str]:
@@ -21,6 +22,12 @@ def exposed_labels(sites: Iterable[Description], floor: int, clients: Collection
 
     clients: by default all that train.
     """
+    recorders, complete = _recorders(sites, clients)
+    return {label for label in recorders if recorders[label] + complete < floor}
+
+
+def _recorders(sites: Iterable[Description], clients: Collection[str] | None) -> tuple[Counter[str], int]:
+    """How many clients name each label among those that they record, and how many know all labels."""
     recorders, complete = Counter[str](), 0
     for site in sites:
         for client, split in site.clients.items():
@@ -30,13 +37,15 @@ def exposed_labels(sites: Iterable[Description], floor: int, clients: Collection
                 complete += 1
                 continue
             recorders.update(set(map(reading, labels)))
-    return {label for label in recorders if recorders[label] + complete < floor}
+    return recorders, complete
 
 
 def left_out(experiment: Experiment, sites: Collection[Description], classes: Sequence[str]) -> tuple[str, ...]:
     """Return the classes that a run must not learn. Raises ConfigError if that leaves none."""
-    exposed = exposed_labels(sites, experiment.rounds.floor) if experiment.secure_aggregation else set()
-    found = tuple(name for name in classes if reading(name) in exposed)
+    if not (experiment.secure_aggregation and any(site.recorded for site in sites)):
+        return ()
+    recorders, complete = _recorders(sites, None)
+    found = tuple(name for name in classes if recorders[reading(name)] + complete < experiment.rounds.floor)
     if found and len(found) == len(classes):
         raise ConfigError(f"no label is left, because {_cause(experiment)}", hint=CURES)
     return found

@@ -20,7 +20,6 @@ from quorate.data.splitting.owners import Owners
 from quorate.infra.settings import Settings
 from quorate.infra.terminal.formatting import listed
 from quorate.learning.codecs.cvlc import Cvlc
-from quorate.orchestrator.experiment import few_values
 from quorate.orchestrator.experiment.label_rules import MOST_NAMED
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import read_owners
@@ -41,24 +40,21 @@ CURE = "use aggregator: centered_clipping, which limits hostile updates but does
 class Voter:
     """An owner that trains. classes: those that it may have images of. recorded: the labels it knows; None for all.
 
-    name: empty before a run with sites, when `images` is not known either.
+    images: 1 before a run with sites, when it is not known.
     """
 
     images: int
     classes: Sequence[str]
     recorded: Sequence[str] | None = None
-    name: str = ""
 
 
 def of_owners(owners: Owners) -> list[Voter]:
     """Return the voters of a simulation."""
     has_labels = owners.objective == "multi_label"
-    training = (
-        (name, owner.images.take(owner.parts.train)) for name, owner in owners.clients.items() if len(owner.parts.train)
-    )
+    training = (owner.images.take(owner.parts.train) for owner in owners.clients.values() if len(owner.parts.train))
     return [
-        Voter(len(images), present_classes(images), recorded_labels(images) if has_labels else None, name)
-        for name, images in training
+        Voter(len(images), present_classes(images), recorded_labels(images) if has_labels else None)
+        for images in training
     ]
 
 
@@ -70,7 +66,7 @@ def of_descriptions(sites: Iterable[Description]) -> list[Voter]:
     sites = list(sites)
     every = sorted({name for site in sites for name in site.classes})
     return [
-        Voter(split.weight, site.client_classes.get(name, site.classes or every), (site.recorded or {}).get(name), name)
+        Voter(split.weight, site.client_classes.get(name, site.classes or every), (site.recorded or {}).get(name))
         for site in sites
         for name, split in site.clients.items()
         if split.weight
@@ -89,18 +85,7 @@ def can_outvote(plan: Plan) -> bool:
 
 
 def warnings(plan: Plan, voters: Sequence[Voter], before: Sequence[Voter] = ()) -> Iterator[str]:
-    """Warn of all that follows from these voters' images and classes. before: the voters when the run last warned."""
-    yield from _class_warnings(plan, voters, before)
-    known = set(few_values.step_warnings(plan, _sizes(before)))
-    yield from (warning for warning in few_values.step_warnings(plan, _sizes(voters)) if warning not in known)
-
-
-def _sizes(voters: Sequence[Voter]) -> dict[str, int]:
-    return {voter.name: voter.images for voter in voters if voter.name}
-
-
-def _class_warnings(plan: Plan, voters: Sequence[Voter], before: Sequence[Voter]) -> Iterator[str]:
-    """Name the classes that too few voters have, and the cure."""
+    """Name the classes that too few voters have, and the cure. before: the voters when the run last warned."""
     find = _outvoted if can_outvote(plan) else _diluted
     found, known = find(plan, voters), set(map(reading, find(plan, before)))
     names = sorted((name for name in found if reading(name) not in known), key=lambda name: (found[name], name))

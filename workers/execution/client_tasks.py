@@ -99,6 +99,8 @@ class ClientTask(TaskInputs):
             raise Refused("a private run keeps whole tasks")
         if self.task.stacked and self.resources.site:  # a stack would pass by the site's protections
             raise Refused("a site uploads each update by itself")
+        if self.gate:
+            self.gate.admit_sum(self.sent, self.method, self.all_training_owners)
         form = self.method.form(self.incoming)
         update_bytes = expected_size(form, self._encoding[0])
         self.blobs.check_upload(len(self.task.clients) * update_bytes)
@@ -344,7 +346,7 @@ class ClientTask(TaskInputs):
     def _portion(self) -> Portion | None:
         """None at a site with a `min_count`, because a portion could have fewer images. The run then asks for none."""
         site = self.resources.site
-        return None if site and site.data.policy.min_count > 1 else self.task.portion
+        return None if site and site.data.policy.smallest_count > 1 else self.task.portion
 
     @property
     def _enrolment(self) -> Enrolment | None:

@@ -40,7 +40,7 @@ def describe(
         recorded=recorded_by_client(owners) if has_labels else None,
         review=test.review if test else None,
         gaps=test.gaps if test else None,
-        same_members=bool(site and site.data.policy.level == "masks"),
+        same_members=bool(site and site.data.policy.needs_masks),
     )
 
 
@@ -49,7 +49,7 @@ def _of_site_file(site: Site, owners: Owners, fingerprint: str) -> Description:
     clients, held_out = (dict.fromkeys(names, Split(uncounted=True)) for names in (owners.clients, owners.held_out))
     return Description(
         site=site.name, level=site.data.policy.level, clients=clients, held_out=held_out,
-        classes=site.data.classes or (), fingerprint=fingerprint,
+        classes=site.data.classes or (), fingerprint=fingerprint, same_members=site.data.policy.needs_masks,
     )  # fmt: skip
 
 

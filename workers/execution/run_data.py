@@ -24,11 +24,13 @@ from quorate.schemas.advice import Command, advise
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.experiment import Setting
+from quorate.schemas.policy import Policy
 from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
 from quorate.workers.execution.site import Site, site_secret
 from quorate.workers.governance import refusals
 from quorate.workers.governance.approvals import as_agreed
 from quorate.workers.governance.kept_results import KeptResults
+from quorate.workers.governance.rare_images import without_rare_images
 from quorate.workers.privacy.usable_images import Usable, images_of_one_owner, require_same_choice
 from quorate.workers.privacy.weak_units import Promise, WeakUnits
 
@@ -124,7 +126,21 @@ class RunData:
         owners = replace(self._splitter.owners(images, record), warnings=images.warnings)
         owners.check_objective(self._setting.experiment.objective)
         self._check_privacy(owners, images)
+        if self._site and self._site.policy.level == "masks":
+            owners = self._without_rare_images(owners, self._site.policy)
         return owners, ImageTracker(images, self._read)
+
+    def _without_rare_images(self, owners: Owners, policy: Policy) -> Owners:
+        """Tells the site's owner what stays out when a run begins. Raises Refused if that leaves no class."""
+        left, hidden = without_rare_images(owners, policy)
+        count = _images_of(owners) - _images_of(left)
+        if count and not self._setting.fingerprint:
+            reason = f"their class or part has fewer than {policy.smallest_count} patients or images"
+            told = {"images": count, "classes": list(hidden), "reason": reason}
+            log.warning("some images stay out of the run", run=self._run, **told)
+        if not left.clients or (owners.classes and not left.classes):
+            raise Refused(f"this site has no class with {policy.smallest_count} or more patients or images to train on")
+        return left
 
     def _check_privacy(self, owners: Owners, images: Images) -> None:
         site, privacy = self._site, self._setting.experiment.unit_privacy
@@ -192,6 +208,10 @@ class RunData:
 
     def _key(self, run: str, seed: int) -> str:
         return digest(canonical([run, self._splitter.site, seed, self._splitter.data.model_dump(mode="json")]))
+
+
+def _images_of(owners: Owners) -> int:
+    return sum(len(owner.images) for owner in (owners.clients | owners.held_out).values())
 
 
 def _with_leaks(changes: SplitChanges | None, owners: Owners) -> SplitChanges | None:

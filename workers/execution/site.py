@@ -31,6 +31,7 @@ from quorate.schemas.objective import Objective
 from quorate.schemas.policy import Policy
 from quorate.schemas.validation_errors import suggestion
 from quorate.workers.execution.heartbeat import repeating
+from quorate.workers.governance.rare_images import without_rare_images
 from quorate.workers.governance.site_file import parse_site
 
 CLAIM_S, RENEW_S = 15.0, 5.0
@@ -95,6 +96,8 @@ def _with_classes(path: Path, name: str, cache: Path) -> tuple[SiteData, tuple[s
     site = read_site(path)
     try:
         owners = read_owners(site.data, seed=0, cache=cache, site=name)
+        if site.policy.level == "masks":
+            owners, _ = without_rare_images(owners, site.policy)
         return site, owners.classes, owners.objective
     except DataError as e:
         e.message = f"site {name}: {e.message}"

@@ -23,7 +23,7 @@ def is_announcing(policy: Policy) -> bool:
     With a `min_count`, a site refuses some runs so as not to show a small class. An empty list allows no run at all.
     """
     allows_runs = () not in (policy.methods, policy.backbones)
-    return allows_runs and policy.allows_all_counts and not policy.approve
+    return allows_runs and policy.per_class and policy.min_count == 1 and not policy.approve
 
 
 def announce_classes(
@@ -31,7 +31,8 @@ def announce_classes(
 ) -> None:
     """Send the names, and whether an image has several or captions; or else an empty list, which withdraws them.
 
-    classes: those of the data. At the level `noise`, those of site.yaml take their place. Raises LedgerError.
+    classes: those of the data, at the level `masks` without the rare ones. At `noise`, those of site.yaml take their
+    place. Raises LedgerError.
     """
     classes = site.classes or () if site.policy.level == "noise" else classes
     names = tuple(classes) if is_announcing(site.policy) else ()

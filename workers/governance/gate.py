@@ -5,7 +5,7 @@ through `Gate.allowed_part` first, and the label of each update through the same
 """
 
 import json
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from functools import partial
 from itertools import filterfalse
@@ -18,18 +18,21 @@ from quorate.infra.formats.safetensors_header import read_header
 from quorate.infra.state_store.stream import Author, Entry, StreamWriter
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ApprovalPending, LedgerError, Refused
-from quorate.schemas.experiment import Experiment, SiteData
+from quorate.schemas.experiment import Experiment, Setting, SiteData
 from quorate.schemas.messages import Header, Task
+from quorate.schemas.privacy import MaskedSum
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.schemas.site_records import NOWHERE, Sent, SentRecord
 from quorate.workers.governance import budget, refusals
 from quorate.workers.governance.approvals import SHOWN, Approvals, as_agreed, experiment_hash
 from quorate.workers.governance.ledger import Ledger
+from quorate.workers.governance.masks import MaskedSums
 from quorate.workers.governance.spending import RunKey, RunSpending
 from quorate.workers.governance.withheld_scores import Message, allowed_message
 
 if TYPE_CHECKING:
     from quorate.data.splitting.owners import Owner
+    from quorate.learning.method import Method
     from quorate.workers.privacy.noisy_counts import ExactCounts
 
 UPLOADS: dict[str, Sent] = {"describe": "description", "init": "model", "evaluate": "own_model"}
@@ -54,6 +57,7 @@ class Gate:
     def __init__(self, site: SiteData, stream: StreamWriter) -> None:
         self.site, self._stream = site, stream
         self._ledger, self._approvals = Ledger(site.private), Approvals(site.private)
+        self._sums = MaskedSums(site) if site.policy.level == "masks" else None
         self._told: set[tuple[str, str]] = set()
         self.begin(None)
 
@@ -62,6 +66,7 @@ class Gate:
         self.sent: list[SentRecord] = []
         self._facts: dict[str, Any] = {}
         self._admitted: Experiment | None = None
+        self._sum: MaskedSum | None = None
         self._labelled: set[str] = set()  # the metrics that have left in the labels of this task's updates
         if task:
             self._facts = {"run": task.run, "task_id": task.task_id, "kind": task.kind, "version": task.base}
@@ -121,6 +126,16 @@ class Gate:
         if self._experiment.method_profile.sums_validation_images:
             refusals.raise_first(refusals.of_validation_sums(self.site.policy, owners))
 
+    def admit_method(self, method: "Method", owners: Iterable["Owner"]) -> None:
+        """Check the part of `admit_sum` that is known at the start of a run. Raises Refused."""
+        if self._sums:
+            refusals.raise_first(self._sums.of_method(self._experiment, method, _training(owners)))
+
+    def admit_sum(self, setting: Setting, method: "Method", owners: Callable[[], Iterable["Owner"]]) -> None:
+        """Check the sum that a training task is for. owners: finds all of the site's. Raises as `admit`."""
+        if self._sums:
+            self._sum = self._sums.admit(self._task, setting, method, _training(owners()))
+
     def allowed_part(self, message: Message) -> Message:
         """The part of a message about the current task that may leave."""
         experiment = self._admitted.model_dump(mode="json") if self._admitted else {}
@@ -137,7 +152,7 @@ class Gate:
             return
         tensors, label = read_header(data)
         epsilon = experiment.privacy.epsilon if experiment.privacy else None
-        charge = {"epsilon": epsilon, **self._release_in(data)}
+        charge = {"epsilon": epsilon, "masked_sum": self._sum, **self._release_in(data)}
         record = self._line(what, key, data, content=label, masked=tensors == MASKED_TENSORS, **charge)
         self._ledger.append(record, partial(self._check_update, record))  # another run may have been faster
         self.sent.append(record)
@@ -157,7 +172,7 @@ class Gate:
                 )
             if (cost := min(run.training_cost, run.completed().training_cost) - run.test_cost) < LEAST_COST:
                 return None
-            multiplier = max(cost**-0.5, BLURRING if policy.min_count > 1 else 0.0)
+            multiplier = max(cost**-0.5, BLURRING if policy.smallest_count > 1 else 0.0)
             counts = exact.noised(multiplier, per_class=policy.allows_all_counts)
             charge = {"epsilon": run.epsilon, "noise_multiplier": multiplier, "release": release}
             write(self._line("answer", NOWHERE, b"", content=counts.model_dump(), **charge))
@@ -209,6 +224,10 @@ class Gate:
 
     def _check_update(self, record: SentRecord) -> None:
         self._check_budget(self._experiment)
+        if self._sums:
+            if not (record.masked and record.masked_sum):
+                raise Refused("this site has not admitted the sum that the update is for")
+            self._sums.confirm(record.run, self._experiment, record.masked_sum)
         if self.site.policy.accounting == "exact" and (privacy := self._experiment.privacy):
             refusals.raise_first(refusals.of_release(self._ledger.spending(), record, privacy))
 
@@ -224,3 +243,7 @@ class Gate:
     def _record(self, what: Sent, to: str, data: bytes, **more: Any) -> None:
         self._ledger.append(record := self._line(what, to, data, **more))
         self.sent.append(record)
+
+
+def _training(owners: Iterable["Owner"]) -> list["Owner"]:
+    return [owner for owner in owners if len(owner.parts.train)]

@@ -6,18 +6,21 @@ the seed of its mask, and the key holder removes that mask only in the sum of ex
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from itertools import zip_longest
-from pathlib import Path
+from itertools import chain, zip_longest
 from typing import TYPE_CHECKING
 
 from quorate.data.images import Images
 from quorate.data.label_matrix import recorded_labels
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import Refused
-from quorate.schemas.experiment import Experiment, Setting
+from quorate.schemas.experiment import Experiment, Setting, SiteData
+from quorate.schemas.messages import Task
 from quorate.schemas.names import unknown_names
+from quorate.schemas.policy import FEWEST_ADAM_STEPS, Policy
 from quorate.schemas.privacy import MaskedSum, Weighting
 from quorate.workers.governance.ledger import Ledger
+from quorate.workers.governance.questions import Questions
+from quorate.workers.governance.rare_images import has_rare_images
 
 if TYPE_CHECKING:
     from quorate.data.splitting.owners import Owner
@@ -26,14 +29,9 @@ if TYPE_CHECKING:
 FEWEST_SITES = 3
 """Of a sum of two, each site could work out the other's update."""
 
-FEWEST_ADAM_STEPS = 3
-"""Adam's first step moves each number up or down by the learning rate, and a weighted sum tells who went which way.
-
-Three owners with 29 to 56 images trained FedCLIP's gate on `small`. After 1, 2 and 3 steps, the sum gave 98 to 99 %,
-79 to 92 % and 70 to 89 % of an owner's signs. The sign of the sum alone gave 69 to 89 %. (One seed, CPU.)
-"""
-
 LATER_RUN = "a later run without this site reveals its sums"
+
+_NEW_RUN = "start a new run while all sites are online"
 
 
 def of_experiment(experiment: Experiment, *, is_enrolled: bool) -> Iterator[Refused]:
@@ -56,38 +54,45 @@ def _of_sites(names: Collection[str]) -> Iterator[Refused]:
         yield Refused(f"this site goes only into sums of {FEWEST_SITES} or more sites", hint=hint)
 
 
-def of_members(members: Collection[str], own: Collection[str], experiment: Experiment) -> Iterator[Refused]:
-    """The rules for the owners that a training task names for its sum. own: those of this site that train."""
-    if not set(own) <= set(members) or len(set(members)) != experiment.rounds.floor:
-        hint = "start a new run while it is online"
-        yield Refused("this site demands the same members in every sum", hint=hint)
+def of_members(task: Task, experiment: Experiment) -> Iterator[Refused]:
+    """A training task must name the owners of its sum. This rule also holds at `noise` with `masks: true`."""
+    members = set(task.protection.members if task.protection else ())
+    if task.kind == "train" and len(members) != experiment.rounds.floor:
+        yield Refused("this site demands the same members in every sum", hint=_NEW_RUN)
 
 
-def of_sum(setting: Setting, members: Collection[str], owners: Sequence["Owner"]) -> Iterator[Refused]:
-    """The rules for a training task. A label's sums would differ from the others by the owners that lack it."""
-    yield from _of_sites(members)
+def _of_owners(policy: Policy, members: Collection[str], owners: Sequence["Owner"]) -> Iterator[Refused]:
+    """A class that this site's owners have together could be rare among some of them."""
+    if any(owner.name not in members for owner in owners):
+        yield Refused("this site demands that all its owners are in every sum", hint=_NEW_RUN)
+    if has_rare_images(owners, policy):
+        yield Refused("this site has too few images of a class left", hint=_NEW_RUN)
+
+
+def _of_labels(setting: Setting, owners: Sequence["Owner"]) -> Iterator[Refused]:
+    """The sums of a label differ from the others by the owners that do not record it."""
     learned = unknown_names(setting.classes or (), setting.left_out_labels)
     for owner in owners if setting.experiment.objective == "multi_label" else ():
         recorded = recorded_labels(owner.images.take(owner.parts.train))
         if recorded is not None and unknown_names(learned, recorded):
-            yield Refused("this site learns only labels that all sites record", hint="start a new run")
+            yield Refused("this site learns only labels that all sites record", hint=_NEW_RUN)
 
 
-def of_steps(experiment: Experiment, method: "Method", owners: Sequence["Owner"]) -> Iterator[Refused]:
+def _of_steps(experiment: Experiment, method: "Method", owners: Sequence["Owner"]) -> Iterator[Refused]:
     """Equal weights leave only the number of owners that went up, so they need no third step."""
     steps = (method.unwrapped.adam_steps(experiment, len(owner.parts.train)) for owner in owners)
-    if weighting_of(experiment, method) == "images" and any(0 < count < FEWEST_ADAM_STEPS for count in steps):
+    if _weighting(experiment, method) == "images" and any(0 < count < FEWEST_ADAM_STEPS for count in steps):
         message = "this site would take only one or two steps of Adam in a round, which the sum can show"
         yield Refused(message, hint=f"set method.params.epochs: {FEWEST_ADAM_STEPS}")
 
 
-def weighting_of(experiment: Experiment, method: "Method") -> Weighting:
+def _weighting(experiment: Experiment, method: "Method") -> Weighting:
     """How the owners count in the run's sums."""
     sums_images = method.traits.incremental or method.traits.clips
     return "images" if sums_images or (experiment.has_running_sum and not method.weights_owners_equally) else "uniform"
 
 
-def summed_images(experiment: Experiment, owners: Sequence["Owner"]) -> str:
+def _digest(experiment: Experiment, owners: Sequence["Owner"]) -> str:
     """A digest of the images that a method gets, with their labels. An error rate keeps some validation images out."""
     parts = [owner.images.take(part) for owner in owners for part in (owner.parts.train, owner.parts.val)]
     return digest(canonical([list(map(_labelled, parts)), bool(experiment.evaluate.error_rate)]))
@@ -99,33 +104,61 @@ def _labelled(images: Images) -> list[str]:
     return sorted(ascii([content, sorted(own), sorted(unknown)]) for content, own, unknown in rows)
 
 
-class EarlierSums:
-    """What the ledger says of the exact updates that have left. It raises LedgerError."""
+class MaskedSums:
+    """Compares each new sum of a site with those in its ledger. Everything raises LedgerError."""
 
-    def __init__(self, private: Path) -> None:
-        self._ledger = Ledger(private)
-        self._sums: dict[MaskedSum | None, str] = {}  # with their runs, the latest last; None at another level
+    def __init__(self, site: SiteData) -> None:
+        self._policy = site.policy
+        self._ledger = Ledger(site.private)
+        self._questions = Questions(site.private)
+        self._earlier: dict[MaskedSum | None, str] = {}  # with their runs, the latest last; None at another level
 
-    def of_weighting(self, weighting: Weighting) -> Iterator[Refused]:
+    def of_method(self, experiment: Experiment, method: "Method", owners: Sequence["Owner"]) -> Iterator[Refused]:
+        """The rules that a site can check before it encodes its images. owners: all that train."""
+        if experiment.rounds.versions and method.traits.trains:
+            yield from _of_steps(experiment, method, owners)
+            yield from self._of_weighting(_weighting(experiment, method))
+
+    def admit(self, task: Task, setting: Setting, method: "Method", owners: Sequence["Owner"]) -> MaskedSum:
+        """Return the sum of a training task. owners: all that train, as they are now. Raises as `confirm`."""
+        experiment = setting.experiment
+        members = tuple(sorted(task.protection.members if task.protection else ()))
+        for refusal in chain(
+            _of_sites(members),
+            _of_owners(self._policy, members, owners),
+            _of_labels(setting, owners),
+            _of_steps(experiment, method, owners),
+        ):
+            raise refusal
+        new = MaskedSum(members=members, images=_digest(experiment, owners), weighting=_weighting(experiment, method))
+        self.confirm(task.run, experiment, new)
+        return new
+
+    def confirm(self, run: str, experiment: Experiment, new: MaskedSum) -> None:
+        """Ask the owner, unless this is the site's first sum or like an earlier one. Raises Refused, StoreError."""
+        for refusal in self._of_weighting(new.weighting):
+            raise refusal
+        earlier = self._read()
+        if not earlier or new in earlier:
+            return
+        latest, its_run = next(reversed(earlier.items()))
+        question = f"{'. '.join(_changes(latest, new, its_run))}. If you refuse, mind that {LATER_RUN}."
+        reason = "the owner must agree again, because the sums differ from this site's earlier ones"
+        self._questions.require(run, experiment, "masks", new.model_dump(), question=question, reason=reason)
+
+    def _of_weighting(self, weighting: Weighting) -> Iterator[Refused]:
         """Sums of the same images with other weights are further equations about each site's part."""
-        if any(earlier and earlier.weighting != weighting for earlier in self._read()):
-            hint = f"use a method with weight: {'images' if weighting == 'uniform' else 'uniform'}, and a running sum"
-            yield Refused("this site's earlier sums have another weighting, so the two can show its part", hint=hint)
-
-    def question(self, new: MaskedSum) -> str:
-        """What the owner must agree to before this sum; empty for the first one, and for one like an earlier one."""
-        sums = self._read()
-        if not sums or new in sums:
-            return ""
-        latest, run = next(reversed(sums.items()))
-        return f"{'. '.join(_changes(latest, new, run))}. Whatever you answer, {LATER_RUN}."
+        for earlier in filter(None, self._read()):
+            if earlier.weighting != weighting:
+                hint = f"use a method with weight: {earlier.weighting}, and a running sum"
+                yield Refused("this site's earlier sums have another weighting, so both can show its part", hint=hint)
 
     def _read(self) -> dict[MaskedSum | None, str]:
         for record in self._ledger.new_records():
             if record.what == "update" and (record.masked_sum or not record.noise_multiplier):
-                self._sums.pop(record.masked_sum, None)
-                self._sums[record.masked_sum] = record.run
-        return self._sums
+                self._earlier.pop(record.masked_sum, None)
+                self._earlier[record.masked_sum] = record.run
+        return self._earlier
 
 
 def _changes(earlier: MaskedSum | None, new: MaskedSum, run: str) -> Iterator[str]:

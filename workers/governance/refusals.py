@@ -24,6 +24,7 @@ from quorate.schemas.privacy import Enrolment, Privacy, unit_word
 from quorate.schemas.site_records import SentRecord
 from quorate.schemas.site_terms import ENROL_AGAIN, SiteTerms
 from quorate.schemas.validation_errors import shorten
+from quorate.workers.governance import masks
 from quorate.workers.governance.spending import ROUNDING, RunSpending, Spending
 
 if TYPE_CHECKING:
@@ -48,6 +49,8 @@ def of_task(site: SiteData, task: Task, experiment: Experiment) -> Iterator[Refu
     yield from of_experiment(SiteTerms.of(site), experiment)
     if site.key_holder and experiment.secure_aggregation:
         yield from _of_key_holder(site.key_holder, task)
+    if site.policy.needs_masks:
+        yield from masks.of_members(task, experiment)
 
 
 def of_experiment(terms: SiteTerms, experiment: Experiment) -> Iterator[Refused]:
@@ -66,7 +69,9 @@ def of_experiment(terms: SiteTerms, experiment: Experiment) -> Iterator[Refused]
     if experiment.method_profile.sums_validation_images and experiment.rounds.versions and not policy.cross_validation:
         yield Refused("this site's policy keeps its validation images out of the sums", hint="use method fedavg")
     if terms.needs_masks and not experiment.secure_aggregation:
-        yield Refused("this site sends only masked updates", hint=_how_to_mask(experiment))
+        yield Refused("this site sends only masked updates", hint=_how_to_mask(terms, experiment))
+    if policy.level == "masks":
+        yield from masks.of_experiment(experiment, is_enrolled=terms.is_enrolled)
     if experiment.secure_aggregation and experiment.rounds.floor < (terms.threshold or 0):
         hint = "raise rounds.floor, and add a site if they are too few"
         yield Refused(f"this site needs sums of {terms.threshold} or more updates", hint=hint)
@@ -77,9 +82,10 @@ def of_experiment(terms: SiteTerms, experiment: Experiment) -> Iterator[Refused]
         yield Refused("this site's policy does not let counts per class choose the result", hint=hint)
 
 
-def _how_to_mask(experiment: Experiment) -> str:
+def _how_to_mask(terms: SiteTerms, experiment: Experiment) -> str:
     if experiment.evaluate.all_images:
-        return "ask two or more sites, with --set secure_aggregation=true --set rounds.floor=2"
+        floor = terms.threshold or 2
+        return f"ask {floor} or more sites, with --set secure_aggregation=true --set rounds.floor={floor}"
     return "set secure_aggregation: true in the experiment"
 
 
@@ -122,8 +128,8 @@ def of_counts(
 
     counts_absent: an update also shows how many images lack each label, and so for how many it is unknown.
     """
-    rule = f"this site reports no count below {policy.min_count}"
-    for owner in owners if policy.min_count > 1 and policy.level != "noise" else ():
+    rule = f"this site reports no count below {policy.smallest_count}"
+    for owner in owners if policy.smallest_count > 1 and policy.level != "noise" else ():
         parts = {"training": owner.parts.train, "validation": owner.parts.val, "test": owner.parts.test}
         for name, part in parts.items():
             if policy.is_too_few(len(part)):
@@ -135,10 +141,9 @@ def of_counts(
 
 def of_validation_sums(policy: Policy, owners: Iterable["Owner"]) -> Iterator[Refused]:
     """The rule for a method that sums a fifth of an owner's training images in the place of validation images."""
-    if any(
-        not len(own.parts.val) and policy.is_too_few(len(own.parts.train) / 5) for own in owners if policy.min_count > 1
-    ):
-        yield Refused(f"this site sends no sum of fewer than {policy.min_count} images", hint="use method fedavg")
+    fifths = (len(own.parts.train) / 5 for own in owners if not len(own.parts.val))
+    if policy.smallest_count > 1 and any(map(policy.is_too_few, fifths)):
+        yield Refused(f"this site sends no sum of fewer than {policy.smallest_count} images", hint="use method fedavg")
 
 
 def _class_counts(owner: "Owner", *, counts_absent: bool) -> Iterator[int]:

@@ -94,7 +94,7 @@ def _common_classes(context: Context, descriptions: tuple[Description, ...]) -> 
     known = starting_model.read(experiment.start_from).facts.classes if experiment.start_from else ()
     renamed = Renames.of(experiment, known, descriptions).clear
     offered = starting_model.classes_of(experiment, classes_of(descriptions), renamed) if least else ()
-    left_out = label_rules.left_out(experiment, descriptions, offered)
+    left_out = label_rules.left_out(context.plan.sealed_experiment, descriptions, offered)
     classes = tuple(name for name in offered if name not in unknown_names(left_out, [*known, *renamed.values()]))
     if least and not classes and experiment.sites:
         hint = "list them as `classes` in a site's site.yaml, or as model.classes in the experiment"
@@ -120,7 +120,7 @@ def record_described(
         context.note(text)
     if plan.members:
         demanding = ", ".join(str(site.site) for site in descriptions if site.same_members)
-        context.note(f"every round waits for all sites, because of `protection: masks` at {demanding}")
+        context.note(f"every round waits for all sites, because the policy of {demanding} demands masks")
     return descriptions
 
 
