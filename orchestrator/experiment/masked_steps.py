@@ -8,7 +8,7 @@ from quorate.schemas.policy import FEWEST_ADAM_STEPS, MASKS_MIN_COUNT
 
 
 def raise_epochs(draft: Draft) -> Iterator[Change]:
-    """The sizes of the sites are not known yet, so the smallest counts. Epochs through the image tower cost too much."""
+    """The sites are not known yet, so the smallest possible one counts. Epochs through the tower cost too much."""
     e, method = draft.experiment, draft.method.unwrapped
     is_weighted = e.has_running_sum and not method.weights_owners_equally
     is_cheap = method.traits.cached and "epochs" in type(method.params).model_fields
