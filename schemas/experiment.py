@@ -112,7 +112,9 @@ class Model(Frozen):
     the embedding has lost. `logistic` and FedCLIP's preset `narrow` use them, and so does `standardise`.
     standardise: an opening round averages the means and variances of the features, and the method then trains on
     standardised ones. It is on with a published backbone and one class per image, for the methods
-    that docs/methods.md names. It needs the aggregator `mean`, a lossless codec, and neither transforms nor privacy.
+    that docs/methods.md names. It needs the aggregator `mean`, a lossless codec, and no transforms.
+    With privacy per image or group, it is on for all these methods: up to four rounds find the mean embedding from
+    noisy sums, with any aggregator and codec, and without inner blocks. Privacy per owner rules it out.
     zero_shot_for_visitors: the highest weight of zero-shot's logits in the model for new and held-out owners.
     The run lowers it to keep every class. Methods that train the tower, variants or personal models cannot use it.
     prompts: texts with `{}` for the class name; their features are averaged.

@@ -109,7 +109,8 @@ class SecureAggregation(Frozen):
     """Masks each update. The orchestrator unmasks sums of at least `rounds.floor`, which can still expose an owner.
 
     max_value: the largest absolute value in an update; numbers are rounded to a millionth of it. Leave it out with
-    `privacy`, which bounds the updates itself. The sums of `logistic` take more bits, and may be far larger.
+    `privacy`, which bounds the updates itself, unless the method takes noisy steps. The sums of `logistic` take more
+    bits, and may be far larger.
     running_sum: weigh the owners as without secure aggregation, and keep the sum of their latest updates, so that
     `rounds.keep_latest` works. It needs a method that simply averages models, and no `privacy`.
     """

@@ -38,6 +38,7 @@ def _params(plugin: type[Any], choice: Choice, experiment: Experiment) -> dict[s
 def _steps_in_force(params: AutoSteps, experiment: Experiment) -> dict[str, object]:
     is_automatic, adapter = params.is_automatic(experiment), getattr(params, "adapter", None)
     has_bottleneck = experiment.model.standardise and isinstance(adapter, Choice) and adapter.name == "gate"
+    has_bottleneck = has_bottleneck and not experiment.unit_privacy  # noisy steps follow from the noise
     chosen = bottleneck_recipe(params) if is_automatic and has_bottleneck and isinstance(params, Recipe) else {}
     return chosen | {"auto_steps": is_automatic}
 

@@ -11,6 +11,7 @@ from quorate.learning.methods._penalised import PenalisedTraining
 from quorate.learning.opening import load_method
 from quorate.learning.orchestrator_plugins import Aggregator, Latency, Presence, Selector
 from quorate.learning.pipeline import Codec, Transform
+from quorate.learning.recipe_warnings import noisy_step_warnings
 from quorate.learning.unused_params import is_bundled, own_warnings, under, unused
 from quorate.models._base import Backbone
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
@@ -71,7 +72,7 @@ class Plan:
     def least(self) -> int:
         """The fewest clients whose updates make a version, even if fewer could be asked."""
         if self.experiment.is_protected:
-            return self.experiment.rounds.floor
+            return max(self.experiment.rounds.floor, self.aggregator.least)
         return self.aggregator.least
 
     @property
@@ -123,6 +124,8 @@ class Plan:
         model = self.experiment.model
         found = list(under("method.params", own_warnings(self.method, "param_warnings", self.experiment)))
         found += under("method.params", [*self._weight_warnings(), *self._subclass_warnings()])
+        if self.method.adds_own_noise(self.experiment) and is_bundled(self.method.unwrapped):
+            found += under("method.params", noisy_step_warnings(self.method.params))
         if self.versions == 1 and (model.standardise or self.experiment.method_profile.sums_validation_images):
             found += ["the opening round takes the only version, so the model learns nothing (raise rounds.versions)"]
         if self.experiment.rounds.restart and not self.experiment.may_restart:
@@ -149,7 +152,7 @@ class Plan:
         """Of the owners' weights, if the run does not use them. Plugins from outside may mean something else."""
         experiment, aggregator = self.experiment, self.experiment.aggregator.name
         if not (self.uses_weights or ":" in experiment.method.name or ":" in aggregator):
-            cause = "with masks or privacy" if experiment.is_protected else f"for {aggregator}"
+            cause = "with masks or privacy" if self.aggregator.uses_weights else f"for {aggregator}"
             yield from unused(self.method.params, "weight", because=f"all owners count alike {cause}")
 
     @cached_property

@@ -34,7 +34,8 @@ def fall_back(draft: Draft) -> Iterator[Change | Conflict | Note]:
         return
     cure = "leave it out; such a run takes FedCLIP's preset default, which is less accurate"
     yield Change(without_preset(e), f"preset narrow {reason}", cure)
-    if not draft.is_written("method.params.preset"):
+    has_own_gate = e.unit_privacy or e.model.standardise  # which is then the most accurate one
+    if not (draft.is_written("method.params.preset") or has_own_gate):
         yield Note(f"this run takes FedCLIP's less accurate preset default, because preset narrow {reason}")
 
 

@@ -38,7 +38,7 @@ def privacy_conflicts(plan: Plan) -> Iterator[str]:
     has_own_noise = plan.method.adds_own_noise(e)
     if e.privacy:
         yield from _budget(plan)
-    if e.privacy and not has_own_noise:
+    if e.privacy and (plan.method.traits.clips or not e.unit_privacy):
         yield from _only_sums(plan, "privacy covers only a noisy sum of clipped updates")
     independent = type(plan.method.unwrapped).train_many in (Method.train_many, LocalMethod.train_many)
     if e.privacy and e.rounds.clients_per_task > 1 and not (independent or has_own_noise):

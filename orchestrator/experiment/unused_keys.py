@@ -102,13 +102,13 @@ def _for_method(draft: Draft) -> Iterator[_Unused]:
             yield _Unused(f"rounds.{key}", f"method {name} trains nothing")
     if method.traits.cached and not method.traits.mixed:
         yield _Unused("augment", f"method {name} trains on features, which are encoded only once")
+    if draft.experiment.privacy and not method.adds_own_noise(draft.experiment):
+        yield _Unused("secure_aggregation.max_value", "privacy bounds the updates itself")
     if not method.traits.needs_public:
         yield _Unused("public.name", f"method {name} uses no public images here")
 
 
 def _for_settings(e: Experiment) -> Iterator[_Unused]:
-    if e.privacy:
-        yield _Unused("secure_aggregation.max_value", "privacy bounds the updates itself")
     if not (e.sites and e.unit_privacy):
         yield _Unused("evaluate.noisy_scores", "only sites with privacy per image or group add noise to their scores")
     elif not e.evaluate.final:

@@ -15,7 +15,7 @@ from torch.nn import functional
 from quorate.compute.tensors import Tensors, below, omit, prefixed
 from quorate.learning.adapters.gate import aimed_gates
 from quorate.learning.method import Client, Method, State, Sum, Update
-from quorate.learning.opening import CENTRING, Opening, standardised_clients
+from quorate.learning.opening_round import CENTRING, Opening, standardised_clients
 from quorate.learning.orchestrator_plugins import Aggregator, Fold
 from quorate.learning.privacy.centring import Centre
 from quorate.learning.setting import Setting

@@ -25,3 +25,11 @@ def recipe_warnings(params: BaseModel, recipe: Recipe) -> Iterator[str]:
             f"weight_decay has next to no effect, because the learning rate is only {recipe.lr:.2g} "
             f"({10 * LEAST_DECAY / recipe.lr:.2g} would shrink the weights by {10 * LEAST_DECAY:.1%} per step)"
         )
+
+
+def noisy_step_warnings(params: BaseModel) -> Iterator[str]:
+    """Of the parameters that would let one image change what another adds to a step."""
+    yield from unused(params, "batch", "smallest", because="each noisy step takes all images")
+    yield from unused(params, "class_weight", because="noisy steps do not count the classes (choose logistic)")
+    if getattr(params, "loss", None) == "contrastive":
+        yield from unused(params, "loss", because="noisy steps must not compare images with each other")

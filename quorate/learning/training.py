@@ -393,7 +393,8 @@ def _fit_with_noise(
     with one_thread():
         gradient = NoisyGradient(module, examples.x, examples.y, image_loss, noise)
         if not optimiser and recipe.leaves_steps_to_noise:
-            optimiser = Sgd(module.parameters(), lr=gradient.learning_rate(NOISY_DISTANCE / recipe.epochs))
+            lr = gradient.learning_rate(NOISY_DISTANCE / recipe.epochs)
+            optimiser = Sgd(module.parameters(), lr=lr, weight_decay=recipe.weight_decay)
         optimiser = optimiser or recipe.optimise(module.parameters())
         for _ in range(recipe.epochs):
             optimiser.zero_grad()

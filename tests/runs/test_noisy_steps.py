@@ -4,16 +4,19 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import torch
+from safetensors.torch import load_file
 
-from quorate.compute.tensors import fingerprint, unpack
+import quorate
+from quorate.compute.tensors import fingerprint, norm, unpack
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.errors import ConfigError
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.privacy.protected_update import MASKED
 from tests.support.embedded import run
 from tests.support.noisy_steps import releases
-from tests.support.private_site import Hospital, folder
-from tests.support.small_runs import SYNC, small
+from tests.support.private_site import PLUGINS, Hospital, folder
+from tests.support.small_runs import SLOW, SYNC, events, small
 from tests.support.toys import TOY, paint
 from tests.support.worker_bench import CLASSES
 
@@ -88,3 +91,48 @@ def test_a_run_reports_the_epsilon_of_its_noisy_steps(tmp_path: Path, images: Pa
     assert report.privacy.epsilon == pytest.approx(8, rel=1e-3)
     of_each_owner = sum(release.deviation**-2 for release in drawn) / SYNC["in_flight"]
     assert of_each_owner == pytest.approx(SYNC["versions"] / report.privacy.noise_multiplier**2)
+
+
+@pytest.mark.parametrize("written", [{"batch": 8}, {"class_weight": "balanced"}, {"loss": "contrastive"}], ids=str)
+def test_a_parameter_that_would_couple_patients_is_refused(images: Path, written: dict[str, Any]) -> None:
+    with pytest.raises(ConfigError, match=f"method.params.{next(iter(written))}"):
+        small(images, method={"name": "fedclip", "params": written}, privacy=PRIVACY)
+
+
+@pytest.mark.slow
+def test_a_late_update_of_the_opening_counts_in_no_later_round(tmp_path: Path, images: Path) -> None:
+    rounds = {"versions": 12, "in_flight": 4, "quorum": 2, "floor": 1, "grace_s": 0, "max_staleness": 3}
+    outcome = run(small(images, privacy=PRIVACY, rounds=rounds | {"min_updates": 1}, simulate=SLOW), tmp_path)
+    late = [event.facts["base"] for event in events(outcome.events, "late")]
+    rejected = [event.facts["base"] for event in events(outcome.events, "rejected")]
+    assert min(late) >= 3  # the opening has a quarter of the rounds
+    assert {1, 2} & set(rejected)
+    assert outcome.report.privacy.epsilon <= 8
+
+
+def trained(name: str, images: Path, **keys: Any) -> quorate.Result:
+    asked = {"name": name, "data": {"params": {"root": str(images)}, "partition": {"name": "by_domain"}}}
+    asked |= {"model": {"backbone": {"name": PLUGINS[0]}}, "method": "fedclip", "rounds": {"versions": 4}}
+    return quorate.run(asked | keys, verbose=False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("earlier", "later"),
+    [
+        ({"privacy": PRIVACY}, {"privacy": PRIVACY}),
+        ({"method": {"name": "fedclip", "params": {"preset": "narrow"}}}, {"privacy": PRIVACY}),
+        ({"privacy": PRIVACY}, {}),
+    ],
+    ids=["both private", "from a narrow gate", "without noise"],
+)
+def test_a_run_goes_on_from_an_earlier_gate_and_keeps_its_moments(tmp_path, monkeypatch, images, earlier, later):
+    monkeypatch.chdir(tmp_path)
+    trained("first", images, **earlier)
+    second = trained("second", images, start_from="runs/first", **later)
+    before, after = (load_file(f"runs/{name}/adapter.safetensors") for name in ("first", "second"))
+    moments = [name for name in before if name.endswith(("mean", "deviation", "moments.embedding"))]
+    assert moments
+    assert all(torch.equal(before[name], after[name]) for name in moments)
+    assert 0 < norm({name: t - before[name] for name, t in after.items()}) < norm(before)
+    assert any("start_from" in warning and "epsilon" in warning for warning in second.details.warnings) == bool(later)

@@ -119,7 +119,8 @@ def test_the_server_predicts_the_same(head, monkeypatch):
 def test_the_gate_keeps_what_is_written_and_check_shows_what_is_in_force(written):
     """These are the defaults of other adapters."""
     made = plan(at_sites(method={"name": "fedavg", "params": {"adapter": "gate", **written}}))
-    recipe = made.method.unwrapped.recipe_for(SimpleNamespace(experiment=made.experiment, is_standardised=True))
+    of = SimpleNamespace(experiment=made.experiment, is_standardised=True, has_aimed_gates=False)
+    recipe = made.method.unwrapped.recipe_for(of)
     usual = 1 if written == {"lr": 3e-3} else BOTTLENECK_RECIPE["epochs"]  # a written lr turns auto_steps off
     assert (recipe.lr, recipe.epochs) == (written.get("lr", BOTTLENECK_RECIPE["lr"]), written.get("epochs", usual))
     shown = with_defaults(made)["method"]["params"]

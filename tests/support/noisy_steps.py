@@ -9,7 +9,7 @@ import torch
 
 from quorate.compute.tensors import Tensors
 from quorate.learning.method import Examples
-from quorate.learning.privacy import task_noise
+from quorate.learning.privacy import noise, task_noise
 from quorate.learning.setting import Setting
 from quorate.schemas.objective import UNKNOWN
 from tests.support.toys import examples
@@ -44,3 +44,15 @@ def labelled(of: Setting, count: int, seed: int) -> Examples:
     y = torch.nn.functional.one_hot(found.y, len(of.classes))[:, :-1].to(torch.int8)
     y[::5, 0] = UNKNOWN
     return Examples(found.x, y)
+
+
+@contextmanager
+def seeded_noise() -> Iterator[None]:
+    """Draw the same noise in every run of a test, so that an accuracy cannot fail by chance."""
+    generator = torch.Generator().manual_seed(0)
+
+    def gaussian(length: int, std: float) -> torch.Tensor:
+        return std * torch.randn(length, generator=generator, dtype=torch.float64)
+
+    with patch.object(noise, "gaussian", gaussian):
+        yield

@@ -22,7 +22,7 @@ from quorate.learning.privacy.unit_sums import unit_sums
 from quorate.learning.training import Recipe, accuracy, fit, image_loss
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import Refused
-from tests.support.noisy_steps import labelled, releases
+from tests.support.noisy_steps import labelled, releases, seeded_noise
 from tests.support.toys import examples, setting, written
 
 
@@ -118,6 +118,7 @@ def test_captions_are_refused() -> None:
         image_loss(torch.zeros(1, 2), torch.zeros(1, 3))
 
 
+@seeded_noise()
 def test_noisy_steps_learn() -> None:
     of = setting(written())
     train = examples(of, 300, 0)

@@ -42,7 +42,7 @@ def rejection(state: RunState, task: OpenTask, result: ClientResult) -> Rejected
 
 def has_moments(state: RunState, task: OpenTask) -> bool:
     """Whether the update of a task holds the moments of its features."""
-    return state.rules.begins_with_moments and 0 <= task.base - state.first_version < max(1, state.rules.opening_rounds)
+    return 0 <= task.base - state.first_version < state.rules.moment_rounds
 
 
 def _out_of_step(state: RunState, task: OpenTask, result: ClientResult) -> Rejected | None:

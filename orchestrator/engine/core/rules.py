@@ -65,6 +65,11 @@ class Rules:
     has_moving_averages: bool = False  # so a stand-in has a part in how far the model moves
 
     @property
+    def moment_rounds(self) -> int:
+        """How many rounds only take moments."""
+        return max(1, self.opening_rounds) if self.begins_with_moments else 0
+
+    @property
     def sites(self) -> tuple[str, ...]:
         """The sites of the experiment. A simulation has none."""
         return self.experiment.sites or ()

@@ -1,6 +1,6 @@
 """Takes from a plan what the core needs to know of it."""
 
-from quorate.learning.opening import Opening
+from quorate.learning.opening_round import Opening
 from quorate.orchestrator.engine.core.rules import Rules
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.simulation.simulator import Simulator

@@ -172,7 +172,7 @@ class Versions:
     def _drop_unusable(self, at: float) -> Iterator[Fact]:
         """Give up the updates and tasks that no later version can take."""
         state = self.state
-        if state.rules.begins_with_moments and state.version == state.first_version + 1:
+        if 0 < state.version - state.first_version <= state.rules.moment_rounds:
             yield facts.Voided(state.roster.sites, HEAD_IS_FITTED, at)
         if state.rules.is_incremental and state.version == state.last_version:
             warn_of_unheard(self.context, at)

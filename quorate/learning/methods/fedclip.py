@@ -247,4 +247,7 @@ def _narrow_gates(method: FedClip, setting: Setting) -> _narrow_gate.NarrowGates
 
 def _local_recipe(method: FedClip, setting: Setting) -> Recipe:
     """The method's recipe, adjusted to the features if its steps are automatic."""
-    return for_gate(method.recipe, setting) if method.params.is_automatic(setting.experiment) else method.recipe
+    if not method.params.is_automatic(setting.experiment):
+        return method.recipe
+    written = Recipe(**method.params.model_dump(exclude={"preset", *NARROW_PARAMS}, exclude_none=True))
+    return for_gate(written if setting.is_standardised else method.recipe, setting)  # the presets are for a wide gate

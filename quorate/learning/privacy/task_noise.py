@@ -21,7 +21,7 @@ from quorate.schemas.privacy import UNIT_CLIP
 COUNT_SHARE = 0.01
 """The part of a task's cost that pays for counting the units."""
 
-PRIOR = 50.0
+PRIOR = 40.0
 """`Noise.size` adds so many units for each task of the run, per standard deviation of the whole run's noise."""
 
 ROUNDING = 1e-9
