@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import Field, NonNegativeInt, StringConstraints, model_validator
 
 from quorate.schemas.base import Frozen, Name
+from quorate.schemas.migrations import experiments
 from quorate.schemas.protocol import WIRE
 
 Hex32 = Annotated[str, StringConstraints(pattern=r"^[0-9a-f]{64}$")]
@@ -67,8 +68,6 @@ class Privacy(Frozen):
     grows with its square root, and halves if the quorum doubles. An owner that has used them up is not asked again, and
     the run ends when fewer than `rounds.floor` owners remain.
     noise_multiplier: the noise's standard deviation divided by `clip`; null is the least that allows `participations`.
-    noise_by: who adds the noise; with `clients`, each owner adds a share. With `unit: client`, that needs
-    `secure_aggregation`, and multiplies the noise by sqrt(quorum / floor).
     adaptive_clip: lets the norm change, starting from `clip`; null keeps it. It needs dozens of owners and versions.
     """
 
@@ -78,7 +77,6 @@ class Privacy(Frozen):
     clip: float = Field(default=0.1, ge=MIN_CLIP, le=MAX_CLIP)
     participations: int = Field(default=10, ge=1, le=MAX_PARTICIPATIONS)
     noise_multiplier: float | None = Field(default=None, ge=0.01, le=1e6)
-    noise_by: Literal["server", "clients"] = "server"
     adaptive_clip: AdaptiveClip | None = None
 
     @property
@@ -89,14 +87,15 @@ class Privacy(Frozen):
     @model_validator(mode="before")
     @classmethod
     def _follow_unit(cls, value: object) -> object:
+        value = experiments.written_privacy(value)
         if isinstance(value, dict) and value.get("unit") != "client":
-            return {"clip": UNIT_CLIP, "noise_by": "clients"} | value
+            return {"clip": UNIT_CLIP} | value
         return value
 
     @model_validator(mode="after")
     def _check_unit(self) -> Self:
-        if self.is_per_unit and (self.noise_by == "server" or self.adaptive_clip):
-            raise ValueError(f"leave out noise_by and adaptive_clip: owners add the noise per {unit_word(self.unit)}")
+        if self.is_per_unit and self.adaptive_clip:
+            raise ValueError(f"adaptive_clip needs `unit: client`, but the unit is the {unit_word(self.unit)}")
         return self
 
 
