@@ -124,7 +124,7 @@ def federation(namespaces, tmp_path_factory) -> Federation:
     for name, namespace in sites.items():
         fill_claim(namespace, FILL[name])
     (made.folder / "coordinator.yaml").write_text(guide.block(having="gateway: {enabled: true"))
-    (made.folder / "north.yaml").write_text(guide.block(having="policy: {masks: true"))
+    (made.folder / "north.yaml").write_text(guide.block(having="policy: {protection: masks"))
     made.type(made.coordinator, "site invite north")
     made.type(made.keys, "role=key-holder")
     for namespace in sites.values():
@@ -178,7 +178,7 @@ def upgrade_all(federation: Federation) -> None:
     ):
         upgrade = ("upgrade", release, str(CHARTS / release), "--reuse-values", "--values", "-")
         namespace.helm(*upgrade, stdin=json.dumps(values))
-    federation.add_to_north(policy={"masks": True, "approve": True, "methods": ["logistic"]})
+    federation.add_to_north(policy={"protection": "masks", "approve": True, "methods": ["logistic"]})
     federation.install("south", **changed)
     federation.install("east", **changed)
 
@@ -201,10 +201,10 @@ def test_a_site_fetches_the_model(federation, upgraded_run):
 
 def test_an_upgrade_sets_the_policy_and_cannot_drop_a_part_of_it_unnoticed(federation, upgraded_run):
     north = federation.sites["north"]
-    assert site_file(north)["policy"] == {"masks": True, "approve": True, "methods": ["logistic"]}
+    assert site_file(north)["policy"] == {"protection": "masks", "approve": True, "methods": ["logistic"]}
     assert list(site_file(north)["key_holder"]["tokens"]) == ["north"]
     upgrade = ("helm", "--namespace", north.name, "upgrade", "quorate-site", str(CHARTS / "quorate-site"))
-    forgetful = "--set=images.existingClaim=images,policy.masks=true"
+    forgetful = "--set=images.existingClaim=images,policy.protection=masks"
     refused = north.attempt(*upgrade, forgetful)
     assert refused.returncode and "giveUp={approve,methods,enrolmentSecret}" in refused.stderr
     north.run(*upgrade, forgetful, "--set=giveUp={approve,methods,enrolmentSecret}", "--dry-run=server")

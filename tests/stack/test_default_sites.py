@@ -49,11 +49,9 @@ def test_no_update_leaves_without_noise(coordinator: Coordinator) -> None:
 
 
 def test_classes_that_nobody_has_confirmed_are_not_named(coordinator: Coordinator) -> None:
-    north, south = (
-        {name for line in ledger_of(coordinator.root / site) for name in line.content.get("classes", ())}
-        for site in OPTIONS
-    )
-    assert not north and south == set(os.listdir(coordinator.root / "south/images"))
+    for site, names in (("north", []), ("south", sorted(os.listdir(coordinator.root / "south/images")))):
+        described = [line.content for line in ledger_of(coordinator.root / site) if line.what == "description"]
+        assert described and all(list(content.get("classes", ())) == names for content in described)
     assert "quorate join --yes" in coordinator.children[0].log.read_text()
 
 

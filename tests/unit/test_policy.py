@@ -237,7 +237,7 @@ def evaluated(predictions: Predictions, rare: float = 0.0) -> ClientResult:
     ],
 )
 def test_a_matrix_leaves_whole_or_not_at_all_and_the_run_is_told(predictions, is_sent):
-    sent = allowed_part(evaluated(predictions), Policy(min_count=5))
+    sent = allowed_part(evaluated(predictions), Policy(protection="none", min_count=5))
     expected = predictions.model_copy(update={"histograms": {}}) if is_sent else None
     assert sent.predictions == sent.zero_shot_predictions == expected
     assert ("per_class_withheld" in sent.metrics) != is_sent and sent.metrics["accuracy"] == 0.5
@@ -245,7 +245,7 @@ def test_a_matrix_leaves_whole_or_not_at_all_and_the_run_is_told(predictions, is
 
 @pytest.mark.parametrize(("rare", "is_sent"), [(0, True), (4, False), (5, True), (16, False)])
 def test_the_number_of_rare_images_and_that_of_the_others_must_both_be_large_enough(rare, is_sent):
-    sent = allowed_part(evaluated(Predictions(cells=((0, 0, 20),)), rare), Policy(min_count=5))
+    sent = allowed_part(evaluated(Predictions(cells=((0, 0, 20),)), rare), Policy(protection="none", min_count=5))
     assert ("tail" in sent.metrics, "tail_examples" in sent.metrics) == (is_sent, is_sent)
 
 

@@ -29,7 +29,7 @@ def parse_site(document: Document, path: Path) -> SiteData:
     """The site in the document of a file, with the absolute path of its private folder. Raises ConfigError."""
     if not document.values.get("data"):
         raise ConfigError(f"{path} has no `data`", hint="e.g. `data: {name: folder, params: {root: images}}`")
-    for key in _DEMANDS:  # to YAML this is null, which would allow every run
+    for key in _DEMANDS:  # to YAML this is null, which would drop the demand
         if document.written(("policy", key)) == "":
             at = document.place(("policy", key))
             raise ConfigError(f"{at}: policy.{key} has no value", hint="give it one, or delete the line")
