@@ -14,7 +14,6 @@ from quorate.learning.method import Method
 from quorate.learning.orchestrator_plugins import Selector
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM
-from quorate.orchestrator.experiment.few_values import class_share_warnings
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy.budget import another_run
 from quorate.orchestrator.storage import run_folder
@@ -60,7 +59,6 @@ def privacy_conflicts(plan: Plan) -> Iterator[str]:
 
 def privacy_warnings(plan: Plan) -> Iterator[str]:
     """Warnings if masks hide too little, if the budget may be wasted, or if the noise may outweigh the updates."""
-    yield from class_share_warnings(plan)
     budget = plan.privacy_budget
     if budget and plan.experiment.start_from:
         uncovered = "epsilon does not cover what the model of start_from has learned, which the new model keeps"

@@ -1,4 +1,4 @@
-"""A masked sum of parts with few possible values shows the parts. The run and `check` warn of that."""
+"""A masked sum of parts with few possible values shows the parts. A site at the level `masks` refuses it."""
 
 import itertools
 from fractions import Fraction
@@ -6,21 +6,25 @@ from pathlib import Path
 
 import pytest
 import torch
-import yaml
 
 import quorate
+from quorate.data.images import ListedImage, build_images
+from quorate.data.splitting.owners import Owner
+from quorate.data.train_test_split import predefined
 from quorate.infra.formats.yaml_files import Document
 from quorate.learning.linear.frozen_probe import Moments
 from quorate.learning.methods.lora import FOR_HEAD
 from quorate.learning.privacy.wide import WideScale
-from quorate.orchestrator.experiment import loader, vote_rules
-from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
-from quorate.orchestrator.experiment.vote_rules import Voter
+from quorate.orchestrator.experiment import loader
+from quorate.schemas.experiment import SiteData
+from quorate.workers.governance import masks
 from quorate.workers.privacy.protected_update import Protect
+from tests.support.masked_sites import MASKS
 from tests.support.objectives import command
 
-SMALL = {"north": 7, "south": 11, "west": 13}
+SITES = ["north", "south", "west"]
 MASKED = {"name": "r", "model": "tiny", "secure_aggregation": True}
+ONCE = {"epochs": 1}
 GATE = {"preset": "default"}
 WEIGHTED = {"secure_aggregation": {"running_sum": True}}
 STANDARDISED = {"model": {"backbone": "tiny", "standardise": True}}
@@ -32,55 +36,66 @@ def method(name, **params):
 
 
 def plan_of(changes):
-    document = MASKED | {"sites": list(SMALL)} | changes
+    document = MASKED | {"sites": SITES} | changes
     return loader.plan(loader.parse_experiment(Document(document, "the test"), Path.cwd()))
 
 
-def voters(sizes):
-    return [Voter(images, ("cat", "dog"), name=name) for name, images in sizes.items()]
+def refusals(changes, images=7):
+    """Why a site at the level `masks` with so many training images refuses this run."""
+    plan = plan_of(changes)
+    owner = Owner("north", build_images([ListedImage("all", "cat", Path("0.png"))]), predefined(["train"] * images))
+    sums = masks.MaskedSums(SiteData(data={"params": {}}, private=Path("no-such-folder"), policy=MASKS))
+    of_method = sums.of_method(plan.experiment, plan.method, [owner])
+    return " ".join(map(str, [*masks.of_experiment(plan.experiment, is_enrolled=True), *of_method]))
 
 
 @pytest.mark.parametrize(
-    ("changes", "sizes", "warns"),
+    ("changes", "images", "refuses"),
     [
-        (method("fedclip", **GATE), SMALL, True),
-        (method("fedclip", **GATE, epochs=2), SMALL, True),
-        (method("fedclip", **GATE, epochs=3), SMALL, False),
-        (method("fedclip", **GATE, weight="uniform"), SMALL, False),
-        (method("fedclip", **GATE) | EQUAL, SMALL, False),
-        (method("fedclip", **GATE) | {"secure_aggregation": None}, SMALL, False),
-        (method("fedclip", **GATE), dict.fromkeys(SMALL, 9), False),
-        (method("fedclip", **GATE), SMALL | {"west": 65}, False),
-        (method("fedclip", **GATE), SMALL | {"large": 500}, True),
-        (method("fedclip", preset="narrow"), SMALL, False),
-        (method("fedclip", preset="narrow", epochs=1), SMALL, True),
-        (method("lora"), SMALL, True),
-        (method("lora", epochs=3), SMALL, False),
-        (method("promptfl"), SMALL, True),
-        (method("tripleplay") | WEIGHTED, SMALL, True),
-        (method("fedavg", optimiser="adamw") | WEIGHTED, SMALL, True),
-        (method("fedavg") | WEIGHTED, SMALL, False),
-        (method("fedavg", adapter="gate") | WEIGHTED, SMALL, True),
-        (method("fedavg", adapter="gate") | WEIGHTED | STANDARDISED, SMALL, False),
-        (method("logistic"), SMALL, False),
+        (method("fedclip", **GATE, **ONCE), 7, True),
+        (method("fedclip", **GATE, epochs=2), 7, True),
+        (method("fedclip", **GATE, epochs=3), 7, False),
+        (method("fedclip", **GATE, **ONCE, weight="uniform"), 7, False),
+        (method("fedclip", **GATE, **ONCE) | EQUAL, 7, False),
+        (method("fedclip", **GATE, **ONCE), 64, True),
+        (method("fedclip", **GATE, **ONCE), 65, False),
+        (method("fedclip", preset="narrow", **ONCE), 7, True),
+        (method("lora"), 16, True),
+        (method("lora"), 17, False),
+        (method("lora", epochs=3), 7, False),
+        (method("promptfl", **ONCE), 7, True),
+        (method("tripleplay", **ONCE) | WEIGHTED, 7, True),
+        (method("fedavg", optimiser="adamw", **ONCE) | WEIGHTED, 7, True),
+        (method("fedavg", **ONCE) | WEIGHTED, 7, False),
+        (method("fedavg", adapter="gate", **ONCE) | WEIGHTED, 7, True),
+        (method("fedavg", adapter="gate", **ONCE) | WEIGHTED | STANDARDISED, 7, False),
+        (method("logistic"), 7, False),
     ],
 )
-def test_a_warning_names_the_owners_whose_few_steps_of_adam_can_fill_a_weighted_sum(changes, sizes, warns):
-    plan = plan_of(changes)
-    warnings = list(vote_rules.warnings(plan, voters(sizes)))
-    assert len(warnings) == warns
-    for warning in warnings:
-        assert all(name in warning for name in SMALL) and "large" not in warning and "epochs: 3" in warning
-        assert "uniform" not in warning, "another weighting than in earlier runs would single sites out"
-    assert not list(vote_rules.warnings(plan, voters(sizes | {"late": 500}), voters(sizes)))
+def test_a_site_refuses_few_steps_of_adam_in_a_weighted_sum(changes, images, refuses):
+    assert ("epochs: 3" in refusals(changes, images)) == refuses
 
 
 @pytest.mark.parametrize(
-    ("changes", "warns"),
+    "changes",
+    [
+        method("fedclip", **GATE),
+        method("fedclip", preset="narrow"),
+        method("promptfl"),
+        method("tripleplay"),
+        method("fedavg", adapter="gate"),
+    ],
+)
+def test_the_default_steps_suit_the_smallest_site(changes):
+    assert not refusals(changes, images=5)
+
+
+@pytest.mark.parametrize(
+    ("changes", "refuses"),
     [(method("lora") | EQUAL, True), (method("lora"), False), (method("fedclip") | EQUAL, False)],
 )
-def test_only_class_shares_with_equal_weights_give_a_warning(changes, warns):
-    assert ["running_sum: true" in warning for warning in privacy_warnings(plan_of(changes))] == [True] * warns
+def test_a_site_refuses_only_class_shares_with_equal_weights(changes, refuses):
+    assert ("running_sum: true" in refusals(changes, images=100)) == refuses
 
 
 @pytest.fixture(scope="module")
@@ -120,16 +135,14 @@ def share_of_signs_read(updates):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("cure", [{}, {"epochs": 3}, {"weight": "uniform"}])
-def test_the_run_and_check_warn_while_a_sum_gives_the_signs_of_each_update(simulation, updates, cure):
-    document = simulation | method("fedclip", **GATE, batch=256, **cure)
-    Path("r.yaml").write_text(yaml.safe_dump(document))
-    checked = " ".join(command("check", "r.yaml").split())
-    warnings = " ".join(quorate.run(document, verbose=False).details.warnings)
-    assert (share_of_signs_read(updates) > 0.9) == ("Adam" in warnings) == ("Adam" in checked) == (not cure)
+def test_a_site_refuses_while_a_sum_gives_the_signs_of_each_update(simulation, updates, cure):
+    asked = method("fedclip", **GATE, batch=256, **ONCE | cure)
+    quorate.run(simulation | asked, verbose=False)
+    assert (share_of_signs_read(updates) > 0.9) == bool(refusals(asked)) == (not cure)
 
 
 @pytest.mark.slow
-def test_the_run_warns_that_class_shares_with_equal_weights_keep_their_denominators(simulation, updates, monkeypatch):
+def test_class_shares_with_equal_weights_keep_their_denominators(simulation, updates, monkeypatch):
     sums, total = [], WideScale.total
 
     def unmask(*arguments):
@@ -137,7 +150,6 @@ def test_the_run_warns_that_class_shares_with_equal_weights_keep_their_denominat
         return sums[-1]
 
     monkeypatch.setattr(WideScale, "total", unmask)
-    report = quorate.run(simulation | method("lora") | EQUAL, verbose=False).details
+    quorate.run(simulation | method("lora") | EQUAL, verbose=False)
     shares = [Fraction(float(Moments.of(FOR_HEAD, tensors).shares[0])).limit_denominator(999) for _, tensors in updates]
     assert Fraction(float(Moments.of(FOR_HEAD, sums[0]).shares[0])).limit_denominator(99_999) == sum(shares)
-    assert any("running_sum: true" in warning for warning in report.warnings)

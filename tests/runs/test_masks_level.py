@@ -6,9 +6,13 @@ import shutil
 import pytest
 
 from quorate.api.functions import read
+from quorate.learning.privacy.masks import seal
 from quorate.orchestrator.experiment import label_rules
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.schemas.errors import MaskRefused
 from quorate.schemas.experiment import Data
+from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
 from quorate.workers.governance.masks import LATER_RUN
 from tests.support.findings import FINDINGS, write_table
 from tests.support.hospitals import BACKBONE, SITES, Federation, Trouble
@@ -103,6 +107,32 @@ def test_a_site_refuses_a_run_that_names_no_members(sites, monkeypatch):
     monkeypatch.setattr(Plan, "among", lambda self, _: self)
     assert not members(sites.run(masked()))
     assert "same members" in refusal(sites, "north")
+
+
+def test_the_key_holder_lets_no_other_site_take_the_place_of_a_member(sites):
+    holder, terms = KeyHolder(sites.root / "key-holder"), Terms(run="r", length=1, threshold=3, members=SITES)
+
+    def seed(name, terms):
+        token = bytes.fromhex(sites.settings[name]["key_holder"]["tokens"][name])
+        sealed = seal(name.encode().ljust(32), token, holder.public_key(), terms=terms, client=name, task_id="t")
+        return SealedSeed(client=name, task_id="t", sealed=sealed.hex())
+
+    others = (seed("east", terms), seed("north", terms))
+    for claimed in (SITES, ("east", "north", "west"), ()):
+        told = terms.model_copy(update={"members": claimed})
+        with pytest.raises(MaskRefused):
+            holder.sum_masks(MaskRequest(terms=told, seeds=(*others, seed("west", told))))
+    assert len(holder.sum_masks(MaskRequest(terms=terms, seeds=(*others, seed("south", terms))))) == 4
+
+
+@slow
+def test_a_site_with_noise_and_masks_demands_the_same_members_too(sites):
+    sites.settings = enrolled(sites.root, FOUR, demanding=())
+    sites.settings["north"]["policy"] = {"epsilon": 8, "same_members": True}
+    sites.troubles = [Trouble("south", "train", base=1, seconds=3600.0)]
+    rounds = {"versions": 2, "floor": 3, "quorum": 3}
+    outcome = sites.run(masked(sites=FOUR, privacy={"epsilon": 8}, rounds=rounds, pause_s=7200))
+    assert members(outcome) == [set(FOUR)] * 2
 
 
 # --- small classes and counts

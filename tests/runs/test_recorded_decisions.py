@@ -17,6 +17,7 @@ from quorate.schemas.causes import Reason, Stop
 from tests.support.embedded import Killed
 from tests.support.four_sites import NARROW, images, joint
 from tests.support.hospitals import PENDING, REFUSES, Trouble
+from tests.support.masked_sites import demand_masks
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.ticking import Crash, Work, assert_true_waits, ticking
 
@@ -89,7 +90,8 @@ def decisions(sites, trouble, run, act=""):
     """Run a case. act: what an operator does to the loop in second 18."""
     made = joint(model=SLOW_BACKBONE, rounds=ROUNDS, start_s=45, pause_s=90, **(RUNS | OTHER_RUNS)[run])
     sites.troubles = [replace(found) for found in TROUBLES[trouble]]
-    sites.settings = {"east": {"policy": {"same_members": True}}} if run == "same-members" else {}
+    if run == "same-members":
+        demand_masks(sites, "east")
     acts, seen, events = [act] if act else [], set(), []
 
     def watch(event):

@@ -12,6 +12,7 @@ from quorate.schemas.errors import KeyHolderUnavailable
 from quorate.schemas.waiting import KEY_HOLDER
 from tests.support.four_sites import FOUR, images, joint
 from tests.support.hospitals import PENDING, Trouble
+from tests.support.masked_sites import demand_masks
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.small_runs import events
 from tests.support.ticking import Crash, Work, ticking
@@ -133,7 +134,7 @@ def test_a_run_without_a_model_fails_and_names_the_site(ticking, troubles, at):
 
 
 def test_a_start_that_pauses_for_a_demand_of_another_site_does_not_go_on_without_the_removed_one(ticking):
-    ticking.settings = {"north": {"policy": {"same_members": True}}}
+    demand_masks(ticking, "north")
     ticking.troubles = [Trouble("south", "describe")]
     ticking.removed = {"south": 100}
     outcome = ticking.run(experiment(**MASKED))

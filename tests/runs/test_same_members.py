@@ -15,13 +15,13 @@ from quorate.workers.governance.kept_results import KeptResults
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR, NARROW, four, images, joint, sites
 from tests.support.hospitals import BACKBONE, NIGHT_S, PENDING, REFUSES, Trouble, assert_sites_survive_crashes
+from tests.support.masked_sites import MASKS, demand_masks
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.small_runs import events
 
 __all__ = ["images", "sites"]
 
 ALL, OTHERS = set(FOUR), {"east", "north", "west"}
-DEMANDS = {"policy": {"same_members": True}}
 slow = pytest.mark.slow
 
 
@@ -135,27 +135,33 @@ def test_the_audit_finds_a_sum_without_a_member(sites):
 
 @pytest.mark.parametrize("demands", [False, True])
 def test_a_demand_makes_an_averaging_method_wait_for_a_dead_site(sites, demands):
-    sites.troubles, sites.settings = [Trouble("south", "train", base=1)], {"east": DEMANDS} if demands else {}
+    sites.troubles = [Trouble("south", "train", base=1)]
+    if demands:
+        demand_masks(sites, "east")
     outcome = sites.run(averaging())
     assert members(outcome) == [ALL, *[ALL if demands else OTHERS] * 3]
 
 
 @slow
 def test_a_slow_site_still_gets_short_tasks(sites, monkeypatch):
-    sites.seconds, sites.settings = dict.fromkeys(OTHERS, 5.0) | {"south": 30.0}, {"east": DEMANDS}
-    outcome = sites.run(averaging(method=NARROW, rounds={"versions": 4, "tolerance": 0}))
+    sites.seconds = dict.fromkeys(OTHERS, 5.0) | {"south": 30.0}
+    demand_masks(sites, "east")
+    method = NARROW | {"params": NARROW["params"] | {"epochs": 3}}
+    outcome = sites.run(averaging(method=method, rounds={"versions": 4, "tolerance": 0}))
     shares = [task.portion.share for site, task in sites.done if (site, task.kind) == ("south", "train")]
     assert members(outcome) == [ALL] * 4 and shares[0] == 1 > max(shares[1:])
 
 
 @pytest.mark.parametrize("kind", ["describe", "train"])
 def test_a_demand_makes_the_start_wait_for_everybody(sites, kind):
-    sites.troubles, sites.settings = [Trouble("south", kind)], {"east": DEMANDS}
+    sites.troubles = [Trouble("south", kind)]
+    demand_masks(sites, "east")
     assert members(sites.run(averaging())) == [ALL] * 4
 
 
 def test_a_demanding_site_does_not_join_a_run_that_has_begun(sites):
-    sites.troubles, sites.settings = [Trouble("south", "describe", seconds=70.0)], {"south": DEMANDS}
+    sites.troubles = [Trouble("south", "describe", seconds=70.0)]
+    demand_masks(sites, "south")
     sites.seconds = dict.fromkeys(OTHERS, 10.0)
     outcome = sites.run(averaging())
     assert members(outcome) == [OTHERS] * 4 and "same members" in events(outcome.events, "refused")[0].facts["reason"]
@@ -164,7 +170,8 @@ def test_a_demanding_site_does_not_join_a_run_that_has_begun(sites):
 def test_the_key_holder_enforces_the_demand(sites, monkeypatch):
     demand = SameMembers.demand
     monkeypatch.setattr(SameMembers, "demand", lambda *given: replace(demand(*given), members=frozenset()))
-    sites.troubles, sites.settings, seen = [Trouble("south", "train", base=1)], {"east": DEMANDS}, []
+    sites.troubles, seen = [Trouble("south", "train", base=1)], []
+    demand_masks(sites, "east")
     with pytest.raises(AssertionError, match="south is not in every masked sum"):  # the audit
         sites.run(averaging(), watch=seen.append)
     assert sum("a sum needs 4" in event.facts["reason"] for event in events(seen, "warned")) == 3
@@ -172,13 +179,13 @@ def test_the_key_holder_enforces_the_demand(sites, monkeypatch):
 
 def test_the_site_sends_nothing_to_a_run_that_ignores_its_demand(sites, monkeypatch):
     monkeypatch.setattr(Plan, "among", lambda self, _: self)
-    sites.settings = {"south": DEMANDS}
+    demand_masks(sites, "south")
     assert members(sites.run(averaging())) == [OTHERS] * 4
 
 
 @slow
 def test_a_demand_ends_the_sampling_of_a_private_run_and_keeps_its_budget(sites):
-    sites.settings = {"south": DEMANDS}
+    demand_masks(sites, "south")
     rounds = {"versions": 4, "in_flight": 3, "quorum": 3, "floor": 3}
     report = (
         outcome := sites.run(averaging(privacy={"epsilon": 3, "unit": "client", "participations": 2}, rounds=rounds))
@@ -188,5 +195,5 @@ def test_a_demand_ends_the_sampling_of_a_private_run_and_keeps_its_budget(sites)
 
 
 def test_a_demanding_site_refuses_a_run_without_masks(sites):
-    sites.settings = {"south": DEMANDS}
+    sites.settings = {"south": {"policy": MASKS}}
     assert members(sites.run(averaging(secure_aggregation=None))) == [OTHERS] * 4

@@ -42,6 +42,7 @@ from quorate.status.snapshot import Snapshots
 from tests.support.embedded import Killed
 from tests.support.four_sites import FOUR, NARROW, images, joint
 from tests.support.hospitals import PENDING, Trouble
+from tests.support.masked_sites import demand_masks
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.small_runs import events
 from tests.support.ticking import Crash, TickingBus, TickingSites, Work, assert_true_waits, ticking
@@ -239,7 +240,9 @@ def test_a_pause_of_a_week_is_shown_as_that_and_finish_ends_it(ticking):
     [({}, False, 10), (LOGISTIC, False, 10), *(({"secure_aggregation": True}, True, at) for at in (10, 60))],
 )
 def test_the_start_waits_for_a_site_that_is_off_as_long_as_it_says(ticking, changes, demands, at):
-    ticking.troubles, ticking.settings = [Trouble("south", "describe")], {"east": {"policy": {"same_members": demands}}}
+    ticking.troubles = [Trouble("south", "describe")]
+    if demands:
+        demand_masks(ticking, "east")
     found = watched(ticking, experiment(start_s=50, **changes), at)
     until = events(found.events, "described")[0].at
     assert_waits_for_south(found, until, "cancel")

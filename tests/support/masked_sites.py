@@ -3,8 +3,11 @@
 import yaml
 
 from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.schemas.experiment import Data
 from quorate.workers.governance.ledger import Ledger
+from tests.support.four_sites import FOUR
 from tests.support.site_federation import command
+from tests.support.toys import paint
 
 MASKS = {"protection": "masks"}
 
@@ -19,6 +22,13 @@ def enrolled(root, names, demanding=None):
     """`Federation.settings` for sites that are all enrolled. demanding: those at `masks`, by default all."""
     policies = {name: {"policy": MASKS} for name in (names if demanding is None else demanding)}
     return {name: enrolment(root, name) | policies.get(name, {}) for name in names}
+
+
+def demand_masks(sites, name):
+    """Put one of the `four_sites` at that level, with enough images of each class. That needs all to be enrolled."""
+    images = paint(sites.root / "larger", domains=FOUR) / name
+    sites.settings = enrolled(sites.root, FOUR, demanding=[name])
+    sites.settings[name]["data"] = Data(params={"root": str(images)})
 
 
 def sent(sites, name, what, run=None):

@@ -145,7 +145,7 @@ def test_a_site_is_not_warned_of_what_cannot_happen(tmp_path):
     [
         ({"share_own_model": True}, "loss accuracies rare matrices histograms calibration validation own"),
         ({}, "loss accuracies rare matrices histograms calibration validation"),
-        ({"masks": True}, "accuracies rare matrices histograms calibration validation"),
+        ({"masks": True}, "accuracies rare matrices"),
         ({"min_count": 2}, "loss accuracies rare matrices"),
         ({"per_class": False}, "loss accuracies"),
         ({"epsilon": 3}, ""),

@@ -416,8 +416,8 @@ class Worker:
         setting = self._resources.read_setting(task.setting)
         experiment = setting.experiment
         self._needs_gpu = experiment.device == "cuda"
-        if self.site and ":" not in experiment.method.name:  # a site that does not consent says so before the rounds
-            load("quorate.learning.methods", experiment.method, allowed=self._resources.allowed)
+        is_bundled = ":" not in experiment.method.name  # a site that does not consent to it says so before the rounds
+        method = load_method(experiment, self._resources.allowed) if self.site and is_bundled else None
         activity.report("listing files")
         owners, record, changes = self._resources.begin(setting, task.run)
         activity.report("loading the backbone")
@@ -427,6 +427,8 @@ class Worker:
             always = self._resources.adds_noise
             training = [name for name, owner in owners.clients.items() if always or len(owner.parts.train)]
             self._gate.admit_owners((owners.clients | owners.held_out).values(), training)
+            if method:
+                self._gate.admit_method(method, owners.clients.values())
             check_capacity(experiment, owners, self._resources)
         with self._encoding_in_time(task):
             encode_before_joining(task, owners, self._resources)

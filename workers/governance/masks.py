@@ -36,11 +36,11 @@ _NEW_RUN = "start a new run while all sites are online"
 
 def of_experiment(experiment: Experiment, *, is_enrolled: bool) -> Iterator[Refused]:
     """What a site at this level rules out, besides runs without masks."""
+    if not experiment.rounds.versions:  # it only asks for scores
+        return
     if not is_enrolled:
         hint = "invite a key holder, and let it send each site the output of `quorate key-holder enrol SITE`"
         yield Refused("this site is not enrolled, so the coordinator might hold the key to its masks", hint=hint)
-    if not experiment.rounds.versions:
-        return
     yield from _of_sites(experiment.sites or ())
     if experiment.method_profile.tunes_tower and not experiment.has_running_sum:
         hint = "set secure_aggregation.running_sum: true"
@@ -57,7 +57,7 @@ def _of_sites(names: Collection[str]) -> Iterator[Refused]:
 def of_members(task: Task, experiment: Experiment) -> Iterator[Refused]:
     """A training task must name the owners of its sum. This rule also holds at `noise` with `masks: true`."""
     members = set(task.protection.members if task.protection else ())
-    if task.kind == "train" and len(members) != experiment.rounds.floor:
+    if task.kind == "train" and not (experiment.rounds.versions and len(members) == experiment.rounds.floor):
         yield Refused("this site demands the same members in every sum", hint=_NEW_RUN)
 
 
