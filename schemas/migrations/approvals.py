@@ -34,7 +34,7 @@ def hashed_form(experiment: Experiment, exclude: set[str]) -> dict[str, Any]:
         values["privacy"]["noise_by"] = "server" if "server_noise" in experiment.legacy else "clients"
     if experiment.is_logistic_on_labels:
         values["evaluate"].setdefault("thresholds", False)
-    return values | {"defaults": "0.3" if "split" in experiment.legacy else "0.4"}
+    return values | {"defaults": "0.3" if {"split", "steps"} & set(experiment.legacy) else "0.4"}
 
 
 def as_refused(experiment: Experiment) -> Experiment:

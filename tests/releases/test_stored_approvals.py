@@ -8,8 +8,10 @@ from quorate.api.functions import read
 from quorate.orchestrator.run import stored_experiment
 from quorate.schemas.errors import ApprovalPending, Refused
 from quorate.schemas.experiment import Experiment, with_values
+from quorate.schemas.messages import ClientResult, Manifest
 from quorate.schemas.migrations.experiments import stored
 from quorate.schemas.privacy import Protection
+from quorate.schemas.scores.visitors import MixCounts
 from quorate.workers.governance.approvals import Approvals, as_agreed, experiment_hash
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.site_file import read_site_file
@@ -75,6 +77,7 @@ def ask(run, experiment):
     gate = Gate(north(), run.sites.runtime().stream)
     gate.begin(task)
     gate.admit(task, experiment)
+    return gate
 
 
 def as_new(run, changes):
@@ -126,6 +129,24 @@ def test_each_default_that_reveals_more_needs_a_new_approval(run, more):
     ask(run, as_new(run, {}))
     with pytest.raises(ApprovalPending):
         ask(run, as_new(run, more))
+
+
+@pytest.mark.parametrize("name", ["plain"])
+@pytest.mark.parametrize("was_shown", [False, True])
+def test_a_run_that_calls_itself_stored_gets_no_counts_for_visitors_that_the_owner_has_not_seen(run, was_shown):
+    asked = as_new(run, {"model.zero_shot_for_visitors": 0.5, "legacy": ("approval",), "seed": 7 * was_shown})
+    if was_shown:
+        Approvals(Path("north")).request("new", asked)
+        Approvals(Path("north")).approve(experiment_hash(asked))
+    result = ClientResult(client="north", visitors={0: MixCounts.model_construct()})
+    manifest = Manifest(run="new", task_id="e", attempt=1, worker="w", seconds=0, results=(result,))
+    assert bool(ask(run, asked).allowed_part(manifest).results[0].visitors) == was_shown
+
+
+@pytest.mark.parametrize("name", ["plain"])
+def test_an_approval_does_not_cover_the_steps_of_a_stored_run(run):
+    with pytest.raises(ApprovalPending):
+        ask(run, as_new(run, {"legacy": ("steps",)}))
 
 
 @pytest.mark.parametrize("name", ["plain"])

@@ -8,10 +8,13 @@ import pytest
 
 from quorate.reports import site_runs
 from quorate.schemas.disclosure import VISITOR_COUNTS
+from quorate.schemas.errors import ApprovalPending
 from quorate.schemas.experiment import with_values
 from quorate.workers.governance.approvals import Approvals, experiment_hash
+from quorate.workers.governance.gate import Gate
 from tests.support.hospitals import federated
-from tests.support.site_federation import command
+from tests.support.messages import DESCRIBE_TASK
+from tests.support.site_federation import command, site_in
 
 
 @pytest.fixture
@@ -93,3 +96,16 @@ def test_a_run_that_drops_its_restart_or_ends_sooner_needs_no_second_answer(appr
     assert not approvals.covers(with_key)
     approvals.approve(experiment_hash(with_key))
     assert approvals.covers(asked) and approvals.covers(federated({"versions": 1}, secure_aggregation=True))
+
+
+def test_only_its_owner_lets_a_site_use_the_split_of_a_stored_run(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    site, asked = site_in(tmp_path), federated().model_copy(update={"legacy": ("split",)})
+    gate = Gate(site.data, stream=None)
+    gate.begin(DESCRIBE_TASK)
+    gate.admit(DESCRIBE_TASK, federated())
+    with pytest.raises(ApprovalPending):
+        gate.admit(DESCRIBE_TASK, asked)
+    said = command("approve", DESCRIBE_TASK.run, "--yes").stdout
+    assert "copies of one image on both sides" in " ".join(said.split())
+    gate.admit(DESCRIBE_TASK, asked)

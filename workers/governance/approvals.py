@@ -12,6 +12,7 @@ from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.migrations.approvals import as_refused, hashed_form
+from quorate.schemas.policy import Policy
 from quorate.schemas.site_records import ApprovalRequest
 
 SHOWN = 12
@@ -37,6 +38,11 @@ def experiment_hash(experiment: Experiment) -> str:
 def _both_hashes(experiment: Experiment) -> list[str]:
     """Without `use_all_labels` and with it, because a run may drop that key when it starts."""
     return [experiment_hash(experiment.with_all_labels(uses)) for uses in (False, True)]
+
+
+def needs_approval(policy: Policy, experiment: Experiment) -> bool:
+    """Only the owner can allow a split that ignores copies: a site cannot tell if a run is as old as it says."""
+    return policy.approve or "split" in experiment.legacy
 
 
 def as_agreed(experiment: Experiment, site: SiteData) -> Experiment:
@@ -79,6 +85,16 @@ class Approvals:
     def covers(self, experiment: Experiment) -> bool:
         """Whether the owner has approved the experiment with `use_all_labels` or without. See `as_agreed`."""
         return any(map(self.is_approved, _both_hashes(experiment)))
+
+    def as_shown(self, experiment: Experiment) -> Experiment:
+        """An approved experiment, without a model for visitors unless its owner saw one. A stored hash ignores that."""
+        if not experiment.legacy:
+            return experiment
+        with suppress(ConfigError):
+            for sha256 in filter(self.is_approved, _both_hashes(experiment)):
+                if _read(self.folder / f"{sha256}.json").experiment.model.zero_shot_for_visitors:
+                    return experiment
+        return as_refused(experiment)
 
     def request(self, run: str, experiment: Experiment) -> None:
         """Put an experiment on the list, unless it is there. Raises StoreError."""

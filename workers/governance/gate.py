@@ -24,7 +24,7 @@ from quorate.schemas.privacy import MaskedSum
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.schemas.site_records import NOWHERE, Sent, SentRecord
 from quorate.workers.governance import budget, refusals
-from quorate.workers.governance.approvals import SHOWN, Approvals, as_agreed, experiment_hash
+from quorate.workers.governance.approvals import SHOWN, Approvals, as_agreed, experiment_hash, needs_approval
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.masks import MaskedSums
 from quorate.workers.governance.spending import RunKey, RunSpending
@@ -100,15 +100,16 @@ class Gate:
         if refused := self._approvals.refusal_of(experiment):
             raise Refused(f"its owner has refused experiment {refused[:SHOWN]}")
         self._check_budget(experiment)
-        if self.site.policy.approve and not self._approvals.covers(experiment):
+        if needs_approval(self.site.policy, experiment) and not self._approvals.covers(experiment):
             self._approvals.request(task.run, experiment)
             message = f"the owner has not approved experiment {sha256[:SHOWN]} yet"
             raise ApprovalPending(message, hint=f"at the site: quorate approve {sha256[:SHOWN]}")
-        self._admitted, self._task = experiment, task
+        self._admitted = self._approvals.as_shown(experiment) if self.site.policy.approve else experiment
+        self._task = task
 
     def still_agrees(self, experiment: Experiment) -> bool:
         """Whether the owner has neither refused an admitted experiment since, nor revoked its approval."""
-        is_approved = not self.site.policy.approve or self._approvals.covers(experiment)
+        is_approved = not needs_approval(self.site.policy, experiment) or self._approvals.covers(experiment)
         return is_approved and not self._approvals.refuses(experiment)
 
     def admit_owners(self, owners: Iterable["Owner"], training: Iterable[str]) -> None:
