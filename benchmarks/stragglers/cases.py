@@ -20,11 +20,15 @@ IDLE_GOAL = 0.1
 
 @dataclass(frozen=True)
 class Case:
-    """is_synchronous: a baseline, whose rounds wait for whole tasks of all live sites."""
+    """is_synchronous: a baseline, whose rounds wait for whole tasks of all live sites.
+
+    has_noise: the sites are at the level `noise`, and do not mask their updates.
+    """
 
     method: str
     trouble: Trouble
     is_synchronous: bool = False
+    has_noise: bool = False
 
     @property
     def overrides(self) -> tuple[str, ...]:
@@ -34,7 +38,7 @@ class Case:
     @property
     def name(self) -> str:
         rounds = "-synchronous" * self.is_synchronous
-        return f"masked{SITES}-{self.method}-{self.trouble}{rounds}"
+        return f"{'noise' if self.has_noise else 'masked'}{SITES}-{self.method}-{self.trouble}{rounds}"
 
     @property
     def baseline(self) -> "Case":

@@ -189,9 +189,13 @@ class Federation:
         if not folder.exists():
             folder.mkdir(parents=True)
             words.append(str(shutil.copy(self.folder / ".quorate/up/sites" / f"{name}.invitation", folder)))
-            words += [] if name == KEY_HOLDER else [str(self.images / name), "--protection=none"]
+            words += [] if name == KEY_HOLDER else self._set_up(name, folder)
         env = self.env | env | {"QUORATE_PROXY": f"http://127.0.0.1:{self.line.port}" if name == self.troubled else ""}
         return start(f"{name}-{next(self._numbers)}", [*QUORATE, *words], self.root / "logs", env=env, cwd=folder)
+
+    def _set_up(self, site: str, folder: Path) -> list[str]:
+        """Prepare the folder of a new site. Returns what its first `join` needs besides the invitation."""
+        return [str(self.images / site), "--protection=none"]
 
     def _write_experiment(self, method: str) -> None:
         """With a key holder, `quorate init` turns masks on."""

@@ -178,7 +178,7 @@ def _flaws(federation: Federation, case: Case, run: str, events: Sequence[Event]
     has_encoded = any(answer.get("encodes") for answer in answers)
     must_encode = case.trouble in ("encodes", "first-run")
     found = {
-        "updates were not masked": not experiment.get("secure_aggregation"),
+        "updates were not protected": not experiment.get("privacy" if case.has_noise else "secure_aggregation"),
         "the site was never killed": case.trouble == "dies-in-training" and federation.troubled in federation.members,
         "images were encoded": has_encoded and not must_encode and case.method != "lora",
         "no image was encoded": must_encode and not has_encoded,

@@ -4,12 +4,20 @@ import pytest
 
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.storage import run_folder
+from quorate.reports import short_report
+from quorate.reports.html import data, page
+from quorate.reports.run_catalog import saved_timeline
+from quorate.schemas.events import StartedEvent, first
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.use.export import _card_privacy
 from quorate.workers.governance.ledger import Ledger
-from tests.support.embedded import ignore
+from tests.support.embedded import ignore, run
 from tests.support.four_sites import FOUR, images, joint
 from tests.support.hospitals import Trouble
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.ticking import Crash, Work, ticking
+from tests.support.worker_bench import CLASSES
 
 __all__ = ["images", "ticking"]
 
@@ -24,7 +32,7 @@ def private(sites=FOUR, rounds=None, **changes):
 
 @pytest.fixture
 def sites(ticking):
-    ticking.settings = {site: {"policy": {"protection": "noise"}} for site in FOUR}
+    ticking.settings = {site: {"policy": {"protection": "noise"}, "classes": CLASSES} for site in FOUR}
     return ticking
 
 
@@ -35,6 +43,15 @@ def members(outcome):
 def training_s(outcome):
     asked = min(event.at for event in outcome.events if event.event == "asked")
     return max(event.at for event in outcome.events if event.event == "closed") - asked
+
+
+def accounts_of(outcome, experiment, root):
+    """The short report, the page, and the card's section on privacy."""
+    folder, started = run_folder.save(outcome, experiment, root / "runs"), first(outcome.events, StartedEvent)
+    facts = run_folder.read_run_adapter(folder).facts
+    yield " ".join(short_report.protection(outcome.report, started))
+    yield page.render(data.page_data(saved_timeline(folder), outcome.events))
+    yield " ".join(_card_privacy.section(facts, outcome.report, started, Evaluations(outcome.events)))
 
 
 def spent(sites, site):
@@ -83,7 +100,7 @@ def test_dead_sites_neither_pause_nor_end_the_run(sites, named, dead):
 
 @pytest.mark.slow
 def test_one_of_a_pair_does_not_begin_alone(sites):
-    sites.troubles = [Trouble("north", "describe", seconds=3600)]
+    sites.troubles = [Trouble("north", "describe", seconds=700)]
     outcome = sites.run(private(FOUR[:2]))
     assert members(outcome) == [set(FOUR[:2])] * VERSIONS
 
@@ -94,3 +111,23 @@ def test_a_run_without_privacy_ends_at_once_with_the_cure_and_gets_nothing(sites
     assert (report.status, report.version) == ("failed", 0) and sites.clock.now() < 10
     assert "privacy: {epsilon: 8}" in report.reason and "\n" not in report.reason
     assert {record.what for site in FOUR for record in Ledger(sites.root / site).records(ignore)} == {"refusal"}
+
+
+@pytest.mark.slow
+def test_the_report_and_the_card_record_the_level_of_each_site_also_of_a_late_one(sites):
+    sites.settings["west"]["policy"] = {"protection": "none"}
+    sites.troubles = [Trouble("west", "describe", seconds=35)]
+    sites.seconds = dict.fromkeys(FOUR[:3], 2.0)
+    outcome = sites.run(private())
+    assert "joined" in [event.event for event in outcome.events]
+    assert outcome.report.levels == dict.fromkeys(FOUR[:3], "noise") | {"west": "none"}
+    for said in accounts_of(outcome, private(), sites.root):
+        assert "noise at east, north and south; none at west" in said and "timing" in said and "Real sites" not in said
+
+
+@pytest.mark.slow
+def test_a_simulation_adds_no_noise_and_says_that_real_sites_will(images, tmp_path):
+    made = joint(sites=None, data={"params": {"root": str(images / "south")}}, method="logistic")
+    outcome = run(made, tmp_path)
+    assert made.privacy is None and not outcome.report.levels
+    assert all("no noise. Real sites will" in said for said in accounts_of(outcome, made, tmp_path))

@@ -6,6 +6,7 @@ from quorate.schemas.disclosure import MOST_REVEALING, ExperimentJson, in_words,
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.objective import DEFAULT_METHODS
 from quorate.schemas.policy import Policy
+from quorate.schemas.privacy import unit_word
 
 SHOWS = "show whether an image was trained on, and its label, to anybody who has the sums and that image"
 
@@ -49,7 +50,7 @@ def of_policy(policy: Policy, counts: Collection[int]) -> Iterator[str]:
     """The sentences for any run that this policy allows. counts: the training images of each client."""
     yield f"the updates of the default method, logistic, are sums: they {SHOWS}"
     if policy.epsilon:
-        yield f"this site's policy limits that, because it requires privacy per {policy.unit}"
+        yield f"this site's policy limits that, because it requires privacy per {unit_word(policy.unit)}"
     elif policy.methods is not None and DEFAULT_METHODS["single_label"] not in policy.methods:
         yield "this site's policy does not allow logistic, but no method hides its images without privacy"
     else:

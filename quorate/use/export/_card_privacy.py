@@ -9,6 +9,7 @@ from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.disclosure import in_words
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.protection import about_levels
 from quorate.schemas.migrations import reports as stored_reports
 from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent, unit_word
 from quorate.schemas.report import Report
@@ -28,6 +29,8 @@ PER_UNIT = (
     "in the list above, nor personal models."
 )
 SEVERAL = {
+    "auto": "The unit is the patient where the data name one, and else the image. A patient has less protection if "
+    "several owners have images of it, and so has a picture that was saved again under another patient or none.",
     "image": "A person with several images, or an image with copies, has less protection.",
     "group": "A group, such as a patient, has less protection if several owners have images of it, and so has a "
     "picture with copies in several groups. The exact numbers of images can show how many a group has.",
@@ -62,6 +65,8 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
     yield f"The updates are those of the method (transforms applied to them: {text(transforms)}). {sends}".strip()
     if sites:
         yield from stored_reports.former_disclosures(report.code_version)
+    if levels := about_levels(experiment, report.levels, most=None):
+        yield text(levels)
     if report.split_numbers or started.has_split_numbers:
         yield f"The updates were masked, but this run {SPLIT_NUMBERS}."
     elif started.has_coarse_numbers:
@@ -102,7 +107,8 @@ def _guarantee(spent: PrivacySpent | None) -> str:
             "no guarantee such as differential privacy."
         )
     if spent.unit != "client":
-        return PER_UNIT.format(unit=spent.unit, spent=spent, replaced=_epsilon(spent, 2), several=SEVERAL[spent.unit])
+        unit = unit_word(spent.unit)
+        return PER_UNIT.format(unit=unit, spent=spent, replaced=_epsilon(spent, 2), several=SEVERAL[spent.unit])
     return (
         f"The training has differential privacy for all training images of each owner: {spent}. That compares the "
         "run with one in which the owner contributes zeros. Compared with one in which it has other images, "
