@@ -17,7 +17,7 @@ from quorate.schemas.migrations import behaviours
 from quorate.schemas.names import first_names
 from quorate.schemas.policy import Level
 from quorate.schemas.presets import has_narrow_preset
-from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent
+from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent, unit_word
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.class_changes import ClassChanges
 from quorate.schemas.scores.untested import SiteTest
@@ -146,7 +146,7 @@ class StartedEvent(Facts):
                 scores = "sites send only noisy scores"
             if self.site:
                 scores = "the scores shown and this site's own models are not private"
-            unit = "image file" if unit == "image" else unit  # only its owner knows whether a picture has copies
+            unit = "image file" if unit == "image" else unit_word(unit)  # a picture may have been saved again
             return f"the model is private for each {unit}{budget}{masked}; {scores}"
         private = f"the model is private{budget}"
         if self.experiment.get("start_from"):

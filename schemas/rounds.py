@@ -88,7 +88,8 @@ class Rounds(Frozen):
     discount by default. It needs a method that simply averages models (docs/reference/combinations.md). It does not
     work with privacy, `at_arrival` or `mix`, and secure aggregation needs `secure_aggregation.running_sum`.
     grace_factor: extends the grace period by so many times the time that the quorum took, so that it suits short and
-    long tasks. The deadline does not cut it short. An owner that has already missed a round gets only `grace_s`.
+    long tasks. The deadline does not cut it short. An owner that has already missed a round gets only `grace_s`;
+    if each owner adds all the noise, that also holds for its next task.
     restart: for `fedclip` and `lora`. The ready sites train an early model without a slow one, and the training starts
     anew when that site is ready. The versions then count from there. If false, `lora` waits for a site that is still
     encoding, and `fedclip` continues with that site later. It is on if the run can spare a

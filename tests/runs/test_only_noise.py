@@ -77,6 +77,8 @@ def test_a_slow_site_counts_in_round_1_and_in_every_second_version_without_holdi
     assert has_counted == [True, False] * 4 + [True, True]
     assert outcome.report.ledger["south"].late == 4 and not outcome.report.wasted_share and not outcome.report.warnings
     assert training_s(outcome) <= 0.75 * VERSIONS * SLOW_S
+    closed_at = [event.at for event in outcome.events if event.event == "closed"]
+    assert closed_at[3] - closed_at[2] == pytest.approx(1 + private().rounds.grace_s)  # it is known to be slow
     assert spent(sites, "south") < spent(sites, "north") == pytest.approx(8, abs=1e-3)
 
 

@@ -168,7 +168,9 @@ def progress(state: RunState, group: str = ALL) -> Progress:
     max_staleness = state.spec.max_staleness
     in_flight = [task for task in tasks if lags[task.base] <= max_staleness]
     offline = state.offline_sites()
-    overdue = (task for task in in_flight if lags[task.base] and task.site not in offline)
+    slow = _known_to_be_slow(state)
+    behind = (task for task in in_flight if lags[task.base] or not slow.isdisjoint(task.clients))
+    overdue = (task for task in behind if task.site not in offline)
     return Progress(
         accepted_at=tuple(sorted([update.at for update in accepted])),
         asked=current.asked,
@@ -180,6 +182,13 @@ def progress(state: RunState, group: str = ALL) -> Progress:
         overdue=sum(len(task.clients) for task in overdue) if state.spec.grace_factor else 0,
         fresh_at=min((update.at for update in accepted if update.base == current.base), default=inf),
     )
+
+
+def _known_to_be_slow(state: RunState) -> set[str]:
+    """With only noise, those whose update was late for the last version. They would miss the grace period again."""
+    if not state.rules.experiment.has_only_noise:
+        return set()
+    return {update.client for update in state.commit.counted if update.base < state.version - 1}
 
 
 def _clients_needed(state: RunState, group: str, accepted: Set[str]) -> int:

@@ -65,8 +65,7 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
     yield f"The updates are those of the method (transforms applied to them: {text(transforms)}). {sends}".strip()
     if sites:
         yield from stored_reports.former_disclosures(report.code_version)
-    if levels := about_levels(experiment, report.levels, most=None):
-        yield text(levels)
+    yield from filter(None, [text(about_levels(experiment, report.levels, most=None))])
     if report.split_numbers or started.has_split_numbers:
         yield f"The updates were masked, but this run {SPLIT_NUMBERS}."
     elif started.has_coarse_numbers:
