@@ -306,6 +306,8 @@ class Experiment(Frozen):  # noqa: PLW1641  its parameters are dicts, so it has 
     def continuing(self, stored: "Experiment") -> Self:
         """This experiment as it continues a stored one, which keeps the values that the loader chose for it."""
         continued = self.model_copy(update={"legacy": stored.legacy})
+        if self.secure_aggregation and not self.privacy:  # the file has no say about folds then
+            continued = continued.with_all_labels(stored.use_all_labels)._inheriting(stored, ["evaluate.test_share"])
         if self.start_from:
             continued = continued._inheriting(stored, ["model.prompts", "model.inner_blocks", "model.standardise"])
             continued = with_values(continued, {"model.classes": self.model.classes or stored.model.classes})
@@ -407,7 +409,7 @@ class Experiment(Frozen):  # noqa: PLW1641  its parameters are dicts, so it has 
         """Whether `use_all_labels` is `auto`."""
         return isinstance(self.use_all_labels, str)
 
-    def with_all_labels(self, uses_all: bool) -> Self:
+    def with_all_labels(self, uses_all: BoolOrAuto) -> Self:
         """The experiment with this value for `use_all_labels`."""
         return self.model_copy(update={"use_all_labels": uses_all})
 

@@ -20,7 +20,6 @@ from pydantic import (
 
 from quorate.schemas.base import Frozen, Label, Name, Sha256, Shown, canonical, digest
 from quorate.schemas.causes import Cause, Reason, Rejection, WorkerCause
-from quorate.schemas.exposure import Notice
 from quorate.schemas.migrations import messages as migrations
 from quorate.schemas.policy import Level
 from quorate.schemas.privacy import Protection, SealedSeed
@@ -165,7 +164,6 @@ class Task(Header):
     the output `own_model` is asked for its own.
     stacked: the clients' updates go together into the output `updates`. Only the pool gets such tasks.
     portion: with `rounds.short_tasks`, for a task of one client. Its result then has `steps` and `training_s`.
-    notice: for a site that the masked sums single out, or that demands the same members in all of them.
     """
 
     group: str = ALL
@@ -177,7 +175,8 @@ class Task(Header):
     protection: Protection | None = Field(default=None, exclude_if=operator.not_)
     stacked: bool = Field(default=False, exclude_if=operator.not_)
     portion: Portion | None = Field(default=None, exclude_if=operator.not_)
-    notice: Notice | None = Field(default=None, exclude_if=operator.not_)
+
+    _migrate = model_validator(mode="before")(migrations.task)
 
     @property
     def label(self) -> str:

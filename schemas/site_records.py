@@ -18,7 +18,7 @@ own_model: of one client's images alone, for other sites."""
 
 NOWHERE = "nowhere"
 """Where the line of a stopped task says that it went. Nothing is sent for it. The same holds for the charge for noisy
-counts, which then leave in an answer, and for the notice that the sums single the site out."""
+counts, which then leave in an answer, and for a stored line that says that the sums have singled the site out."""
 
 
 class SentRecord(Frozen):

@@ -198,8 +198,6 @@ class Process:
             return None
         worker = self._ready()
         failed = self._answers.take_failure(worker.error_type)
-        if worker.has_recorded_notice:
-            return None
         return stopped(worker.stopped) if worker.stopped else failed
 
     def beat(self, run: str, task_id: str, attempt: int) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from quorate.infra.clock import Clock, VirtualClock
-from quorate.schemas.messages import Header, Manifest, Task, TaskFailure, TaskReference
+from quorate.schemas.messages import Manifest, Task, TaskFailure, TaskReference
 from quorate.schemas.rounds import LONGEST_TASK_S
 from quorate.schemas.withdrawals import Reason, SentTask
 
@@ -51,16 +51,6 @@ def queue(site: str | None) -> str:
 def delivery_id(version: int, site: str) -> str:
     """The id of the evaluation task that only brings the final model to a site that never joined the run."""
     return f"v{version}-deliver-{site}"
-
-
-def notice_id(version: int, site: str) -> str:
-    """The id of the evaluation task that only brings a site its `Notice`, and gets no answer."""
-    return f"v{version}-notice-{site}"
-
-
-def is_notice(task: Header | SentTask, site: str | None) -> bool:
-    """Whether a task for this site is such a one. It needs nothing of its run, and so outlasts it."""
-    return site is not None and task.task_id == notice_id(task.base, site)
 
 
 def celery_id(run: str, task_id: str, attempt: int) -> str:

@@ -12,6 +12,11 @@ _OTHER_RELEASE = re.compile(r"the run uses .{1,80}, but this worker uses .*")
 """How a worker of protocol 1 answers a task that it cannot read."""
 
 
+def task(stored: Any) -> Any:
+    """Return a `Task` without what it told its site about the sums. It may have waited in a queue with a model."""
+    return without(stored, "notice")
+
+
 def manifest(stored: Any) -> Any:
     """Return a `Manifest` without the number of its protocol."""
     return without(stored, "wire")

@@ -16,11 +16,13 @@ from quorate.orchestrator.run import stored_experiment
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.causes import Stop
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.messages import read_message
 from quorate.schemas.migrations import exposures, leftovers, sums
 from quorate.schemas.policy import Policy
 from quorate.schemas.run_records import Event
 from quorate.workers.governance.approvals import experiment_hash
 from tests.support.hospitals import Federation
+from tests.support.messages import TASK
 from tests.support.objectives import command
 from tests.support.small_runs import events
 from tests.support.stored_samples import unpack
@@ -104,6 +106,11 @@ def test_a_run_whose_coordinator_added_the_noise_keeps_its_hash_and_ends_with_it
     assert (outcome.report.status, outcome.report.version) == ("finished", 1)
     assert finished.facts["cause"] == Stop.CANNOT_RESUME and sums.SERVER_NOISE in outcome.report.reason
     assert outcome.report.privacy.participations == 1 and "train" not in {task.kind for task in sites.sent}
+
+
+def test_a_task_that_has_waited_with_a_notice_can_still_be_read():
+    stored = TASK.model_dump(mode="json") | {"notice": {"exposures": ["south missed some masked sums"], "members": 4}}
+    assert read_message(json.dumps(stored)) == TASK
 
 
 def test_a_new_run_whose_owners_add_the_noise_is_another_experiment(expected, sites):

@@ -22,7 +22,6 @@ from quorate.data.encoding.encoding_progress import reporting_to
 from quorate.data.splitting.owners import Owner
 from quorate.infra import activity, logs
 from quorate.infra.plugins import load
-from quorate.infra.queues.bus import is_notice
 from quorate.infra.queues.early_scores import early_manifest, send_early
 from quorate.infra.state_store.state import StateStore
 from quorate.infra.state_store.stream import Author, StreamWriter
@@ -122,7 +121,6 @@ class Worker:
     error_type: type[Exception] | None = None  # of the error that ended the last task
     may_leave_gpu = True  # for the CPU, after a fault of the GPU
     stopped = ""  # why the last task was stopped without an answer
-    has_recorded_notice = False  # the last task was a notice, which needs no answer, and the ledger has it
     end_process: Callable[[], None] | None = None  # as in Withdrawal
     on_hung_gpu: Callable[[str], None] | None = None  # as `give_up` in GpuWatch; None if no GPU is watched
     head_start: HeadStart | None = None  # from a site's description until its next task
@@ -147,12 +145,11 @@ class Worker:
     def handle(self, text: str) -> None:
         """Execute the task in this JSON, and append a Manifest or a TaskFailure to the run's stream.
 
-        A task that the run withdraws gets neither, and nor does a notice. Raises LedgerError if it cannot record one.
+        A task that the run withdraws gets neither. Raises LedgerError if a site cannot record that.
         """
         started = time.monotonic()
         self.error_type = None
         self.stopped = ""
-        self.has_recorded_notice = False
         try:
             task = read_message(text)
         except ValidationError as e:
@@ -162,10 +159,6 @@ class Worker:
         self._blobs.start_task(task.deadline_s, task.deadline_key)
         if self._gate:
             self._gate.begin(task)
-            if self.site and isinstance(task, Task) and is_notice(task, self.site.name):
-                self._gate.hear(task)
-                self.has_recorded_notice = True
-                return None
         self._stall = StallDetector(is_transferring=lambda: self._blobs.is_transferring)
         self._gpu = GpuWatch(task.deadline_s / 2, self._give_up)  # in time for another worker to get the task
         mark = mark_id(self.site.name if self.site else None, text)
@@ -206,8 +199,8 @@ class Worker:
             report(self.stream, task, author, body, until=self._blobs.deadline)
 
     def _only_informs(self, task: Task | TaskReference) -> bool:
-        """Whether it brings a site a notice or a final model. These wait in its queue, and may outlast an upgrade."""
-        return bool(self.site and (is_notice(task, self.site.name) or is_delivery(task, self.site)))
+        """Whether it brings a site a final model. That waits in its queue, and may outlast an upgrade."""
+        return bool(self.site and is_delivery(task, self.site))
 
     def _refuse(self, text: str, fault: str = "") -> None:
         """Refuse a task of another protocol, or one that cannot be read because of a fault. Tell its run, if any."""
@@ -247,7 +240,6 @@ class Worker:
         try:
             task = fetch_task(message, self._blobs)
             if self._gate:
-                self._gate.hear(task)
                 self._gate.admit(task, self._resources.read_setting(task.setting).experiment)
             with self._encoding_in_time(task):
                 output = self._describe(task) if task.kind == "describe" else self._execute(task)

@@ -8,7 +8,6 @@ import json
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from functools import partial
-from itertools import filterfalse
 from typing import TYPE_CHECKING, Any
 
 import safetensors
@@ -17,7 +16,7 @@ import structlog
 from quorate.infra.formats.safetensors_header import read_header
 from quorate.infra.state_store.stream import Author, Entry, StreamWriter
 from quorate.schemas.base import canonical, digest
-from quorate.schemas.errors import ApprovalPending, LedgerError, Refused
+from quorate.schemas.errors import ApprovalPending, Refused
 from quorate.schemas.experiment import Experiment, Setting, SiteData
 from quorate.schemas.messages import Header, Task
 from quorate.schemas.privacy import MaskedSum
@@ -58,7 +57,6 @@ class Gate:
         self.site, self._stream = site, stream
         self._ledger, self._approvals = Ledger(site.private), Approvals(site.private)
         self._sums = MaskedSums(site) if site.policy.level == "masks" else None
-        self._told: set[tuple[str, str]] = set()
         self.begin(None)
 
     def begin(self, task: Header | None) -> None:
@@ -70,27 +68,6 @@ class Gate:
         self._labelled: set[str] = set()  # the metrics that have left in the labels of this task's updates
         if task:
             self._facts = {"run": task.run, "task_id": task.task_id, "kind": task.kind, "version": task.base}
-
-    def hear(self, task: Task) -> None:
-        """Record and log each way in which the task says that the run's sums single this site out, once."""
-        run = task.run
-        said = [(run, exposure) for exposure in (task.notice.exposures if task.notice else ())]
-        if self._told.issuperset(said):
-            return
-        try:
-            self._record_exposures(said)
-        except LedgerError:
-            for _, exposure in filterfalse(self._told.__contains__, said):  # a notice may not come again
-                log.error("the ledger lacks that the masked sums single this site out", run=run, reason=exposure)
-            raise
-
-    def _record_exposures(self, said: list[tuple[str, str]]) -> None:
-        with self._ledger.appending() as write:
-            self._told = {(record.run, record.exposure) for record in self._ledger.records(lambda _: None)}
-            for run, exposure in filterfalse(self._told.__contains__, said):
-                write(self._line("answer", NOWHERE, b"", kind="", content={"exposure": exposure}))
-                log.warning("the masked sums single this site out", run=run, reason=exposure, is_news=True)
-        self._told.update(said)
 
     def admit(self, task: Task, experiment: Experiment) -> None:
         """Check a task before any work is done for it. Raises Refused (ApprovalPending), StoreError."""
