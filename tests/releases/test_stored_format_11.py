@@ -14,13 +14,20 @@ from quorate.api.functions import read
 from quorate.data.image_contents import KEY_LENGTH, content_of
 from quorate.orchestrator.run import continues, stored_experiment
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.migrations.private_solvers import EARLIER_SOLVER
 from tests.support.objectives import command
 from tests.support.stored_format_11 import FILES, IMAGE, SAMPLE, SITES, assert_answers, open_simulations, open_sites
 from tests.support.stored_samples import open_sample
 
+PRIVATE = ("plain-private", "0.39-private")
+
 
 def slow_but(names, *fast):
     return [name if name in fast else pytest.param(name, marks=pytest.mark.slow) for name in names]
+
+
+def without_private(names):
+    return [name for name in names if name not in PRIVATE]
 
 
 @pytest.fixture
@@ -71,19 +78,31 @@ def test_a_run_has_its_report_its_audit_and_its_model(expected, name):
 
 
 @pytest.mark.parametrize("how", ["--resume", "{}.yaml --name"])
-@pytest.mark.parametrize("name", slow_but(FILES, "plain"))
+@pytest.mark.parametrize("name", slow_but(without_private(FILES), "plain"))
 def test_an_interrupted_run_ends_as_it_did_then(expected, name, how):
-    """There it ended with the model of the finished run, unless it added noise. Other processors round otherwise."""
+    """There it ended with the model of the finished run. Other processors round otherwise."""
     run, then = f"{name}-interrupted", expected["resumed"][name]
     report = json.loads(command("run", *how.format(name).split(), run, "--json"))
     assert (report["status"], report["version"], report["ledger"]) == ("finished", 4, then["ledger"])
     assert report["encodes"] == 0
     assert split_of(run) == split_of(f"{name}-finished")
     assert "none missing" in command("audit", run)
-    if "private" not in name:
-        assert_says(report["accuracy"], then["accuracy"])
-        resumed, finished = (load_file(f"runs/{one}/adapter.safetensors") for one in (run, f"{name}-finished"))
-        torch.testing.assert_close(resumed, finished, rtol=1e-3, atol=1e-4)
+    assert_says(report["accuracy"], then["accuracy"])
+    resumed, finished = (load_file(f"runs/{one}/adapter.safetensors") for one in (run, f"{name}-finished"))
+    torch.testing.assert_close(resumed, finished, rtol=1e-3, atol=1e-4)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("how", ["--resume", "{}.yaml --name"])
+@pytest.mark.parametrize("name", PRIVATE)
+def test_an_interrupted_private_run_ends_with_its_last_version(expected, name, how):
+    run = f"{name}-interrupted"
+    report = json.loads(command("run", *how.format(name).split(), run, "--json"))
+    assert (report["status"], report["version"], report["encodes"]) == ("finished", 2, 0)
+    assert EARLIER_SOLVER in report["reason"]
+    assert split_of(run) == split_of(f"{name}-finished")
+    assert "none missing" in command("audit", run)
+    assert_answers(run, expected["runs"][run]["top"])
 
 
 def test_a_run_with_the_last_defaults_keeps_the_backbone_that_its_file_leaves_out():
@@ -169,7 +188,7 @@ def test_a_run_at_sites_has_its_report_its_model_and_its_ledger(name, tmp_path, 
 
 
 @pytest.mark.parametrize("by", slow_but(["file", "name"], "file"))
-@pytest.mark.parametrize("name", slow_but(SITES, "plain"))
+@pytest.mark.parametrize("name", slow_but(without_private(SITES), "plain"))
 def test_a_run_at_sites_ends_as_it_did_then_without_a_new_approval_or_a_second_charge(name, by, tmp_path, monkeypatch):
     run = open_sites(name, tmp_path, monkeypatch)
     experiment = run.experiment if by == "file" else stored_experiment(run.sites.runtime(), "r")
@@ -180,8 +199,21 @@ def test_a_run_at_sites_ends_as_it_did_then_without_a_new_approval_or_a_second_c
     assert report.model_dump(mode="json")["ledger"] == then["ledger"]
     ledger = json.loads(command("ledger", "--data", "north.yaml", "--json"))
     assert_says(list(map(spent, ledger)), list(map(spent, run.expected["resumed_ledger"])))
-    if "private" not in name:
-        assert_answers("r", run.expected["resumed_top"], str(tmp_path / IMAGE))
+    assert_answers("r", run.expected["resumed_top"], str(tmp_path / IMAGE))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("by", ["file", "name"])
+@pytest.mark.parametrize("name", PRIVATE)
+def test_a_private_run_at_sites_ends_with_its_last_version_under_the_same_approval(name, by, tmp_path, monkeypatch):
+    run = open_sites(name, tmp_path, monkeypatch)
+    experiment = run.experiment if by == "file" else stored_experiment(run.sites.runtime(), "r")
+    report = run.sites.run(experiment, watch=fail_if_paused).report
+    assert (report.status, report.version) == ("finished", 2) and EARLIER_SOLVER in report.reason
+    assert "train" not in {task.kind for task in run.sites.sent}
+    ledger = json.loads(command("ledger", "--data", "north.yaml", "--json"))
+    assert_says(list(map(spent, ledger)), list(map(spent, run.expected["ledger"])))
+    assert_answers("r", run.expected["top"], str(tmp_path / IMAGE))
 
 
 def test_a_run_whose_setting_lacks_its_pause_keeps_that_setting(tmp_path, monkeypatch):

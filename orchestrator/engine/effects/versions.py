@@ -22,8 +22,8 @@ from quorate.orchestrator.storage.commits import KEEP_EVERY
 from quorate.schemas.base import canonical
 from quorate.schemas.decisions import Closed
 from quorate.schemas.experiment import Setting
-from quorate.schemas.messages import BlobRef
-from quorate.schemas.migrations import sums
+from quorate.schemas.messages import ALL, BlobRef
+from quorate.schemas.migrations import private_solvers, sums
 from quorate.schemas.run_records import Accepted, Commit
 
 ServerBlobs = tuple[BlobRef | None, BlobRef | None]
@@ -55,9 +55,10 @@ class Versions:
 
     def _deleted_behaviour(self, commit: Commit) -> str:
         """What a stored run would need for its next version, and we no longer have; else empty."""
-        if not self.plan.experiment.is_protected:
-            return ""
         model = self.context.model
+        solver = private_solvers.deleted_behaviour(model.tensors.get(ALL, {}))
+        if solver or not self.plan.experiment.is_protected:
+            return solver
         setting = Setting.model_validate_json(self.commits.blobs.get(commit.setting))
         is_wide = needs_64_bits(self.plan, model)
         return sums.deleted_behaviour(
