@@ -29,21 +29,25 @@ SUFFIXES = ("", ", as reported", ", rounds", ", confidence gap", ", gap of a run
 @click.argument("sets", nargs=-1, required=True, type=click.Path(exists=True, resolve_path=True, path_type=Path))
 @click.option("--method", "methods", multiple=True, default=("fedclip", "logistic"), help="May be repeated.")
 @click.option("--changes", default="{}", help="Keys of the experiment, in YAML.")
-def main(sets: tuple[Path, ...], methods: tuple[str, ...], changes: str) -> None:
+@click.option("--seeds", default=1, type=click.IntRange(min=1), help="Repeats with other owners, splits and noise.")
+def main(sets: tuple[Path, ...], methods: tuple[str, ...], changes: str, seeds: int) -> None:
     """Each of SETS has class folders, or a folder of them for each owner. Each fifth of it is left out in turn."""
     logs.set_up_library()
     rows: dict[str, list[float]] = {}
     keys = yaml.safe_load(changes)
     for root in sets:
-        rows[root.name] = [figure for method in methods for figure in measure(root, method, **keys)]
-        click.echo(f"{root.name}: {rows[root.name]}", err=True)
+        repeats = []
+        for repeat in range(seeds):
+            repeats.append([figure for method in methods for figure in measure(root, method, repeat, **keys)])
+            click.echo(f"{root.name}: {repeats[-1]}", err=True)
+        rows[root.name] = [fmean(column) for column in zip(*repeats, strict=True)]
     rows["mean"] = [fmean(column) for column in zip(*rows.values(), strict=True)]
     head = [f"{method}{suffix}" for method in methods for suffix in SUFFIXES]
     cells = [[name, *(f"{value:.1f}" for value in row)] for name, row in rows.items()]
     click.echo(markdown.table(["set", *head], cells))
 
 
-def measure(root: Path, method: str, **changes: Any) -> tuple[float, ...]:
+def measure(root: Path, method: str, repeat: int = 0, **changes: Any) -> tuple[float, ...]:
     """The owners' mean accuracy on the images that were left out, the reported one, and the rounds of a run.
 
     Then comes the confidence minus the accuracy on these images: over all runs, and without its sign in a single run.
@@ -54,7 +58,7 @@ def measure(root: Path, method: str, **changes: Any) -> tuple[float, ...]:
     for fold in range(FOLDS):
         outside = [files[place] for place in order[fold::FOLDS]]
         with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
-            result = _run(root, set(files) - set(outside), method, seed=fold, **changes)
+            result = _run(root, set(files) - set(outside), method, seed=FOLDS * repeat + fold, **changes)
             answers = zip(outside, result.predict(outside), strict=True)
             hits = {file: reading(str(answer)) == reading(file.parent.name) for file, answer in answers}
             for file, is_right in hits.items():
