@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from quorate.cli import choosing
+from quorate.cli.site_choices import owners_at
 from quorate.discovery.show.new_experiment import CLASSES_COMMENT
 from quorate.infra.disk.file_status import is_file
 from quorate.infra.disk.files import os_errors
@@ -18,7 +19,7 @@ from quorate.infra.terminal.formatting import listed, path_text, print_note, pri
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.policy import WHAT_OTHERS_LEARN, Level, Policy
-from quorate.workers.governance.site_edits import policy_entry, with_classes, with_level, written
+from quorate.workers.governance.site_edits import policy_entry, with_classes, with_level
 from quorate.workers.governance.site_file import is_site_file, read_site_file
 from quorate.workers.governance.summary import class_warnings
 
@@ -36,7 +37,7 @@ def write_site_file(target: Path, text: str, level: Level | None, classes: Seque
     """Write a new site file, or the `data` of this text and a named level into an old one. Raises ConfigError."""
     if (edited := _with_new_data(target, text)) is None:
         new = YamlText(str(target), text + policy_entry(level or Policy().level))
-        write_file(target, _with_list(new, classes).text)
+        write_file(target, (with_classes(_without_comment(new), classes) if classes else new).text)
     else:
         _update(target, edited, level, classes)
     try:
@@ -56,22 +57,28 @@ def _update(target: Path, old: YamlText, level: Level | None, classes: Sequence[
     """old: with the new `data`."""
     new = with_level(old, level) if level else old
     changed = ["data", *(["policy.protection"] if new != old else [])]
-    with suppress(ConfigError):  # a mistake in the other lines, which the caller reports
-        if (listing := _with_list(new, classes)) != new:
-            new, changed = listing, [*changed, "classes"]
+    if classes and (listing := _list_of_all_classes(target)) and listing != set(classes):
+        new = with_classes(new, classes)
+        changed.append("classes")
+    if "classes" in new.main_keys():
+        new = _without_comment(new)
     _replace(target, new.encoded())
     if kept := [key for key in dict.fromkeys(new.main_keys()) if key not in changed]:
         replaced = ", ".join(f"`{key}`" for key in changed)
         choosing.echo(f"replaced only {replaced} in {path_text(target)}, and kept {', '.join(kept)}")
 
 
-def _with_list(file: YamlText, found: Sequence[str]) -> YamlText:
-    """The owner's list stays, unless it has none of these classes: it is then from another reading of the images."""
-    own = written(file, "classes")
-    is_outdated = own is None or (isinstance(own, list) and own and set(map(str, own)).isdisjoint(found))
-    if not (found and is_outdated):
-        return file
-    return with_classes(replace(file, text=CLASSES_COMMENT.sub("", file.text)), found)
+def _list_of_all_classes(target: Path) -> set[str]:
+    """The file's list, if it is just what its `data` has. Any other list is the owner's work, and stays."""
+    with suppress(ConfigError):
+        listing = set(read_site_file(target).classes or ())
+        if listing and (owners := owners_at(target)) and listing == set(owners.classes):
+            return listing
+    return set()
+
+
+def _without_comment(file: YamlText) -> YamlText:
+    return replace(file, text=CLASSES_COMMENT.sub("", file.text))
 
 
 def _with_new_data(target: Path, text: str) -> YamlText | None:
@@ -83,7 +90,7 @@ def _with_new_data(target: Path, text: str) -> YamlText | None:
         keys = {"data", *old.main_keys()}
         if is_site_file(keys) or keys & {"policy", "key_holder", "private"}:
             section = text[text.index("\ndata:") + 1 :]
-            return replace(old, text=CLASSES_COMMENT.sub("", old.text)).with_entry(section)
+            return _without_comment(old).with_entry(section)
     return None
 
 
@@ -105,8 +112,8 @@ def _print_losses(target: Path, copy: Path) -> None:
         old = read_mapping(copy)
         new = read_mapping(target)
     except ConfigError as e:
-        gone = ", ".join(sorted(_likely_keys(copy) - _likely_keys(target)))
-        loss = f"{name} no longer has {gone}, so copy back what you need" if gone else f"compare it with {name}"
+        gone = ", ".join(sorted(_likely_keys(copy) - (_likely_keys(target) - {"policy", "classes"})))  # these are new
+        loss = f"{name} no longer has its old {gone}, so copy back what you need" if gone else f"compare it with {name}"
         print_warning(f"{where}; {loss}. {e.message}")
         return
     differences = dict(_differences(old, new))

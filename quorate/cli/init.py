@@ -52,7 +52,7 @@ identical files, and among up to 3,000 images or 200 MB also pictures that were 
 @click.command(epilog=f"{EXAMPLES}\n\n{_LIMITS}")
 @click.argument("images", type=FILE, required=False)
 @click.option("--to", type=FILE, metavar="FILE.yaml", help="The new file, instead of one called like IMAGES.")
-@click.option("--force", is_flag=True, help="Replace the file, and keep a copy. With --site, replace only `data`.")
+@click.option("--force", is_flag=True, help="Replace the file, and keep a copy. With --site, keep your other keys.")
 @click.option("--site", is_flag=True, help="Write site.yaml, for an owner who joins the runs of others.")
 @PROTECTION
 @click.option("--choose", is_flag=True, help="Ask which field has which role.")

@@ -74,10 +74,14 @@ class SiteChoices:
 
     @cached_property
     def _owners(self) -> "Owners | None":
-        """None if the images cannot be read."""
-        from quorate.data.splitting.owners import read_owners  # noqa: PLC0415
-        from quorate.workers.execution.site import read_site  # noqa: PLC0415
+        return owners_at(self.file)
 
-        with suppress(ConfigError, DataError):
-            return read_owners(read_site(self.file).data, seed=0, cache=settings.read().cache, site="site")
-        return None
+
+def owners_at(file: Path) -> "Owners | None":
+    """Return the owners of the site with this file; None if its images cannot be read."""
+    from quorate.data.splitting.owners import read_owners  # noqa: PLC0415
+    from quorate.workers.execution.site import read_site  # noqa: PLC0415
+
+    with suppress(ConfigError, DataError):
+        return read_owners(read_site(file).data, seed=0, cache=settings.read().cache, site="site")
+    return None

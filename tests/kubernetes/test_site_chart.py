@@ -49,7 +49,9 @@ def test_data_in_the_values_replace_the_reading(helm):
 
 def test_the_schema_knows_the_keys_of_site_yaml():
     keys = json.loads((CHARTS / CHART / "values.schema.json").read_text())["properties"]
-    assert keys["policy"]["properties"].keys() == Policy.model_fields.keys() | {"split_numbers"}  # it has no effect
+    stored = {"split_numbers", "same_members", "share_lone_labels"}  # the values of a site may still have these
+    assert keys["policy"]["properties"].keys() == Policy.model_fields.keys() | stored
+    assert Policy.model_validate(dict.fromkeys(stored, True)).level == "masks"
     for key in ("unit", "accounting"):
         assert tuple(keys["policy"]["properties"][key]["enum"]) == get_args(Policy.model_fields[key].annotation)
     assert keys["siteYaml"]["properties"].keys() == SiteData.model_fields.keys() - {"policy", "key_holder", "private"}

@@ -129,11 +129,19 @@ def test_a_file_without_keys_gets_data(text):
 
 
 def test_the_comment_on_the_classes_is_renewed():
-    init("--site")
+    init_site(DATA)
     first, *_ = sorted(os.listdir("archive"))
     init("--site", "--rename", f"{first}=renamed")
     (comment,) = re.findall(r"# \d+ classes: .*", SITE.read_text())
     assert "renamed" in comment
+
+
+def test_a_list_of_all_classes_follows_another_reading():
+    init("--site")
+    assert ".old" not in init("--site").output
+    first, *others = sorted(os.listdir("archive"))
+    init("--site", "--rename", f"{first}=renamed")
+    assert set(read_mapping(SITE)["classes"]) == {"renamed", *others}
 
 
 def test_what_is_gone_from_data_is_named():
@@ -151,7 +159,7 @@ def test_a_mistake_outside_data_stays_for_its_owner_to_mend(rest):
 def test_a_broken_file_is_kept_as_a_copy_and_its_keys_are_named(text):
     said = init_site(text, "cp1252").stderr
     assert re.search(r"warning: .*site\.yaml\.old.* policy, private", said)
-    assert COPY.read_bytes() == text.encode("cp1252") and read_mapping(SITE).keys() == {"data"}
+    assert COPY.read_bytes() == text.encode("cp1252") and read_mapping(SITE)["policy"] == {"protection": "noise"}
 
 
 def test_a_link_stays_a_link():

@@ -268,7 +268,7 @@ def test_init_writes_and_shows_both_choices_and_keeps_them_with_force() -> None:
     quorate("init", "images", "--site", "--force", "--protection", "masks")
     assert chosen() == ("masks", found[:1]) and read_site_file().policy.approve
     quorate("init", "images", "--site", "--force", "--rename", f"{found[0]}=no")
-    assert chosen() == ("masks", tuple(sorted(["no", *found[1:]])))
+    assert chosen() == ("masks", found[:1])
     with pytest.raises(QuorateError, match="--site"):
         quorate("init", "images", "--protection", "none")
 

@@ -23,7 +23,8 @@ def policy_entry(level: Level) -> str:
 
 def with_level(file: YamlText, level: Level) -> YamlText:
     """Return the text with this level. A policy that implies it stays: the word would change its other defaults."""
-    policy = written(file, "policy")
+    values, _ = yaml_files.parse(file.text, file.name)
+    policy = values.get("policy") if isinstance(values, dict) else None
     if policy is None:
         return file.with_entry(policy_entry(level))
     if not isinstance(policy, dict):
@@ -40,12 +41,6 @@ def with_classes(file: YamlText, classes: Sequence[str]) -> YamlText:
     names = [json.dumps(name, ensure_ascii=False) for name in classes]
     line = f"classes: [{', '.join(names)}]"
     return file.with_entry(line if len(line) <= WIDTH else "\n  - ".join(["classes:", *names]))
-
-
-def written(file: YamlText, key: str) -> object:
-    """Return the value of a key at the top; None if there is none."""
-    values, _ = yaml_files.parse(file.text, file.name)
-    return values.get(key) if isinstance(values, dict) else None
 
 
 def save(path: Path, file: YamlText) -> None:

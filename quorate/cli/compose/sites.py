@@ -10,6 +10,7 @@ import click
 
 from quorate.cli.compose import proposal
 from quorate.cli.keys import folder_and_users, operator_settings
+from quorate.cli.site_choices import owners_at
 from quorate.infra import logs, settings
 from quorate.infra.disk.file_status import exists
 from quorate.infra.disk.files import write_whole
@@ -55,11 +56,8 @@ def join(invitation: Path, images: Path, host_folder: str, options: str, level: 
 
 def _list_classes() -> None:
     """The user has all owners' folders, and was shown their classes. A site asks before it names a new one."""
-    from quorate.data.splitting.owners import read_owners  # noqa: PLC0415
-    from quorate.workers.execution.site import read_site  # noqa: PLC0415
-
-    if classes := read_owners(read_site(SITE_FILE).data, seed=0, cache=settings.read().cache, site="site").classes:
-        save(SITE_FILE, with_classes(YamlText.read(SITE_FILE), classes))
+    if (owners := owners_at(SITE_FILE)) and owners.classes:
+        save(SITE_FILE, with_classes(YamlText.read(SITE_FILE), owners.classes))
 
 
 def share_model(experiment: Path) -> None:
