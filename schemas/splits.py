@@ -55,6 +55,7 @@ class EarlierRun(Frozen):
     """The run that another one starts from. split: its record, if it was a simulation and the record was found.
 
     has_folds: both runs cross-validate. classes: those of its model, in a simulation whose record lacks them.
+    images_in_folds: how many it has cross-validated on, in a simulation without its record.
     """
 
     run: Name
@@ -62,6 +63,7 @@ class EarlierRun(Frozen):
     split: SplitRecord | None = None
     has_folds: bool = Field(default=False, exclude_if=lambda has_folds: not has_folds)
     classes: tuple[str, ...] = Field(default=(), exclude_if=lambda classes: not classes)
+    images_in_folds: int = Field(default=0, ge=0, le=2**53, exclude_if=lambda count: not count)
 
 
 def shared_tests_warning(images: int) -> str:

@@ -110,7 +110,10 @@ def earlier_run(experiment: Experiment, blobs: BlobStore | None = None) -> Earli
     facts = adapter.facts
     classes = () if experiment.sites or (split and split.labels) else facts.classes
     has_folds = experiment.use_all_labels and _has_folds(with_fold_models(adapter, blobs), experiment)
-    return EarlierRun(run=facts.run, seed=facts.seed, split=split, has_folds=has_folds, classes=classes)
+    in_folds = 0 if experiment.sites or split else facts.images_in_folds
+    return EarlierRun(
+        run=facts.run, seed=facts.seed, split=split, has_folds=has_folds, classes=classes, images_in_folds=in_folds
+    )
 
 
 def split_of(adapter: Adapter, file: Path) -> SplitRecord | None:

@@ -399,7 +399,7 @@ def after_earlier_run(
     experiment, images = plan.experiment, with_contents(images)
     assert experiment.data is not None, "it is a simulation"
     splitter = Splitter.of(experiment, experiment.data)
-    before = earlier.split or splitter.as_in(earlier).guess(images)
+    before = earlier.split or splitter.guess_of(earlier, images)
     record, changes = splitter.decide(images, [before])
     findings.warnings += starting_model.split_warnings(changes)
     adapter = starting_model.read(str(experiment.start_from))

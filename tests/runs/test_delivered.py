@@ -109,6 +109,14 @@ def test_a_later_run_tests_on_the_folds_only_while_the_store_has_their_models() 
     assert any("needs new images" in warning for warning in report["warnings"])
 
 
+@pytest.mark.usefixtures("first")
+def test_an_export_without_its_run_is_not_tested_on_the_images_that_it_has_learned() -> None:
+    command("export", "first", "--to", "exported")
+    command("delete", "first", "--yes")
+    _simulate("second", start_from="exported")
+    assert _tested("second") == 0
+
+
 def test_an_old_run_gives_a_clean_export_and_stays_untouched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     stored_format_11.open_simulations(["plain-logistic"], tmp_path, monkeypatch)
     stored_format_11.unpack(stored_format_11.SAMPLE, tmp_path, only=("exported",))

@@ -181,7 +181,7 @@ class RunData:
             lacks_fold_models = self._splitter.cross_validates and not earlier.has_folds
             return record.model_copy(update={"folds": ()}) if lacks_fold_models else record  # so they test nothing
         images = self._lists.load(self._key(earlier.run, earlier.seed)) or self._read()
-        return self._splitter.as_in(earlier).guess(images)
+        return self._splitter.guess_of(earlier, images)
 
     def _classes_of(self, earlier: EarlierRun) -> tuple[str, ...]:
         """Those of the earlier model, as far as they are known here. A site finds them in its copy of that run."""

@@ -105,9 +105,20 @@ class Splitter:
         """
         return self.decide(replace(images, names=(), copies=()))[0].model_copy(update={"is_complete": False})
 
-    def as_in(self, earlier: EarlierRun) -> Self:
-        """The one of an earlier run, as far as it is known."""
-        return replace(self, seed=earlier.seed, uses_all_labels=earlier.has_folds and self.uses_all_labels)
+    def guess_of(self, earlier: EarlierRun, images: Images) -> SplitRecord:
+        """As `guess`, for an earlier run.
+
+        Without the models of its folds, these test nothing. If they had as many images as they would have here, the
+        model counts as having learned from these very images.
+        """
+        if earlier.images_in_folds and not earlier.has_folds:
+            folded = replace(self, seed=earlier.seed, uses_all_labels=True, independent=False)
+            record = folded.guess(images)
+            owners = folded.owners(images, record).clients.values()
+            if sum(len(fold) for owner in owners for fold in owner.parts.whole_folds) == earlier.images_in_folds:
+                return record.model_copy(update={"folds": ()})
+        uses_all_labels = earlier.has_folds and self.uses_all_labels
+        return replace(self, seed=earlier.seed, uses_all_labels=uses_all_labels).guess(images)
 
     def owners(self, images: Images, record: SplitRecord | None) -> Owners:
         """The owners in a run with this record. Without one, the seed decides."""
