@@ -40,7 +40,8 @@ class LowRankLinear(nn.Module):
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """(B, in) -> (B, out)."""
-        return functional.linear(x, self.base(), self.bias) + self.scaling * (x @ self.down.T) @ self.up.T
+        changed = functional.linear(self.scaling * functional.linear(x, self.down), self.up)
+        return functional.linear(x, self.base(), self.bias) + changed
 
 
 def freeze_linear(module: nn.Module, rank: int, alpha: float, generator: torch.Generator) -> None:

@@ -24,8 +24,8 @@ from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import Experiment
 
 CENTRE, TEXTS, DONE, SUMS = (CENTRING + name for name in ("centre.", "texts", "done", "sums"))
-"""While the opening lasts, a model has the estimate, the class texts times the logit scale, and the number of rounds
-that are merged. An update then has only the sums."""
+"""While the opening lasts, a model has the estimate, the contrasts of the class texts, and the number of rounds that
+are merged. An update then has only the sums."""
 
 MOST_ROUNDS, SHARE_OF_ROUNDS = 4, 0.25
 BLANKS = 256
@@ -52,7 +52,7 @@ class NoisyOpening(Opening):
         """The method's version 0, with what the opening needs."""
         if not self.rounds:
             return self._first_state(setting, {})
-        room = {TEXTS: setting.scale * setting.texts.cpu(), DONE: torch.zeros(1)}
+        room = {TEXTS: _contrasts(setting), DONE: torch.zeros(1)}
         return self._first_state(setting, room | prefixed(CENTRE, vars(Centre.unknown(setting.dim))))
 
     def train(self, client: Client) -> Update:
@@ -105,6 +105,12 @@ class NoisyOpening(Opening):
     def is_opening(self, model: Tensors) -> bool:
         """Whether the model still looks for its centre."""
         return DONE in model
+
+
+def _contrasts(setting: Setting) -> torch.Tensor:
+    """What turns a unit embedding into the log-odds of several labels, or else into centred logits."""
+    texts = setting.scale * setting.texts.cpu()
+    return texts[:-1] - texts[-1] if setting.experiment.objective == "multi_label" else texts - texts.mean(dim=0)
 
 
 def _centre(model: Tensors) -> Centre:

@@ -11,6 +11,7 @@ import quorate
 from quorate.compute.tensors import fingerprint, norm, unpack
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.errors import ConfigError
+from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.privacy.protected_update import MASKED
 from tests.support.embedded import run
@@ -47,6 +48,15 @@ def test_a_repeated_task_draws_no_noise_and_costs_nothing(tmp_path: Path, images
     assert "beyond epsilon 3" in after.bench.fail(after.task(3)).message
     (spent,) = Ledger(tmp_path / "private").spending().runs.values()
     assert sum(spent.updates.values()) == pytest.approx(3 / after.noise**2)
+
+
+def test_a_repeated_task_gets_the_private_state_of_its_first_answer(tmp_path: Path, images: Path) -> None:
+    model = {"backbone": {"name": PLUGINS[0]}, "standardise": False}
+    site = Hospital(tmp_path, folder(images), method={"name": "pfedmac"}, model=model)
+    first, second = (site.bench.do(site.task()).results[0].private.sha256 for _ in range(2))
+    kept = [PrivateFiles(tmp_path / "private").find("toy", "north", sha256) for sha256 in (first, second)]
+    assert kept[0]
+    assert fingerprint(kept[0]) == fingerprint(kept[1])
 
 
 @pytest.mark.parametrize("masked", [False, True])

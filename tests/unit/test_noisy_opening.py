@@ -9,6 +9,7 @@ from torch.nn import functional
 from quorate.compute.tensors import Tensors
 from quorate.infra.plugins import load
 from quorate.learning.method import SOLVER, Examples, Method
+from quorate.learning.objectives import log_odds
 from quorate.learning.opening import load_method, with_opening
 from quorate.learning.setting import Setting
 from quorate.learning.standardised import OF_EMBEDDING, variance_of
@@ -35,11 +36,12 @@ def alike(count: int, seed: int) -> Examples:
     )
 
 
-def private(name: str) -> tuple[Method, Setting]:
+def private(name: str, objective: str = "single_label") -> tuple[Method, Setting]:
     model = {"backbone": {"name": "tests.support.toys:ToyBackbone"}, "standardise": True}
     keys = {"privacy": {"epsilon": 8, "participations": 20}, "rounds": {"versions": 20}}
-    asked = written(method={"name": name}, model=model, **keys)
-    return load_method(asked), replace(setting(asked), texts=random(CLASSES, DIM, seed=3), dim=DIM, scale=100.0)
+    asked = written(method={"name": name}, model=model, objective=objective, **keys)
+    texts = random(CLASSES + (objective == "multi_label"), DIM, seed=3)
+    return load_method(asked), replace(setting(asked), texts=texts, dim=DIM, scale=100.0)
 
 
 @seeded_noise()
@@ -67,6 +69,22 @@ def test_the_aimed_gate_learns_classes_that_zero_shot_does_not_know() -> None:
     before, trained = (method.restore(of, ALL, after(rounds, method, of, train)) for rounds in (0, OPENING + 8))
     assert accuracy(before, test) < 0.6
     assert accuracy(trained, test) > 0.9
+
+
+def labelled(count: int, seed: int) -> Examples:
+    """Each image has each label with a chance of one in four."""
+    y = torch.rand(count, CLASSES, generator=torch.Generator().manual_seed(seed)) < 0.25
+    own = 0.2 * y.float() @ random(CLASSES, DIM, seed=2) + 0.3 * random(count, DIM, seed=seed)
+    return Examples(15 * (random(DIM, seed=1) + own), y)
+
+
+@pytest.mark.parametrize("name", ["fedavg", "fedclip"])
+def test_noisy_steps_learn_several_labels(name: str) -> None:
+    (method, of), train, test = private(name, "multi_label"), labelled(120, 4), labelled(300, 5)
+    models = (method.restore(of, ALL, after(rounds, method, of, train)) for rounds in (0, OPENING + 8))
+    before, trained = (float(((log_odds(model(test.x)) > 0) == test.y).float().mean()) for model in models)
+    assert before < 0.8
+    assert trained > 0.9
 
 
 def test_exact_steps_go_on_from_an_aimed_gate_without_spoiling_it() -> None:

@@ -85,14 +85,14 @@ def aimed_gates(model: Tensors, texts: torch.Tensor, mean: torch.Tensor, radius:
 
     Noise in a second layer that has yet to find its directions would drown the first. So the second layer is computed:
     each hidden unit moves the logits of the mean embedding along one direction. The steps then go almost only to the
-    first layer, which learns as a linear head would. texts: times the logit scale, (K, D). mean, radius: of the unit
-    embeddings. The standardised feature has no inner blocks.
+    first layer, which learns as a linear head would. texts: what turns a unit embedding into the logits that matter,
+    (K, D). mean, radius: of the unit embeddings. The standardised feature has no inner blocks.
     """
     shape = (2 * len(mean), UNITS)
     second = [name for name, t in model.items() if name.endswith("gate.weight") and t.shape == shape and not t.any()]
     aimed = dict(model)
     for prefix in (name.removesuffix("gate.weight") for name in second):
-        for name, first_rows in _aimed(texts - texts.mean(dim=0), mean, radius).items():
+        for name, first_rows in _aimed(texts, mean, radius).items():
             aimed[prefix + name] = torch.cat([first_rows, model[prefix + name][len(first_rows) :]])
     return aimed
 

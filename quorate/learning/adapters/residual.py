@@ -6,6 +6,7 @@ from typing import Annotated
 import torch
 from pydantic import Field, PositiveInt
 from torch import nn
+from torch.nn import functional
 
 from quorate.learning.layers import random_parameter
 from quorate.learning.readout import Cosine
@@ -32,7 +33,7 @@ class Bottleneck(nn.Module):
 
     def adapted(self, x: torch.Tensor) -> torch.Tensor:
         """Raw features (B, D) -> f* (B, D)."""
-        changed = torch.relu(torch.relu(x @ self.down.T) @ self.up.T)
+        changed = torch.relu(functional.linear(torch.relu(functional.linear(x, self.down)), self.up))
         return self.ratio * changed + (1 - self.ratio) * x
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
