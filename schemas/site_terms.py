@@ -40,8 +40,8 @@ class SiteTerms(Frozen):
 
     @property
     def needs_masks(self) -> bool:
-        """Whether only masked updates leave. At the level `noise`, an enrolment only allows shares of the noise."""
-        return self.policy.needs_masks or (self.is_enrolled and self.policy.level != "noise")
+        """Whether only masked updates leave. With `protection: noise`, an enrolment only allows shares of the noise."""
+        return self.policy.needs_masks or (self.is_enrolled and self.policy.protection != "noise")
 
     @property
     def budget(self) -> str:

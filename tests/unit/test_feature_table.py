@@ -14,16 +14,17 @@ DOCS = Path(__file__).parents[2] / "docs"
     ("method", "feature", "cell"),
     [
         ("logistic", "slow sites", "others go on"),  # a late update still fits into the running sum
-        ("logistic", "secure aggregation", "yes: rounds wait"),  # it needs only sums, of the same owners
+        ("logistic", "secure aggregation", "yes: rounds wait, no folds"),  # it needs only sums, of the same owners
         ("logistic", "privacy per owner", "no"),  # its sums must be exact
         ("clipped_logistic", "secure aggregation", "only with privacy per image"),
-        ("logistic", "privacy per image", "yes: as `clipped_logistic`, rounds wait, no folds"),
+        ("logistic", "privacy per image", "yes: as `clipped_logistic`, no folds"),
         ("logistic", "captions", "no"),
         ("fedclip", "cross-validation", "yes"),
-        ("fedclip", "secure aggregation", "yes"),  # a running sum keeps a slow site's latest model
+        ("fedclip", "secure aggregation", "yes: no folds"),  # a running sum keeps a slow site's latest model
         ("fedclip", "privacy per owner", "yes: preset `default`, rounds wait, no folds"),
         ("fedclip", "multi-label data", "yes: preset `default`, no folds"),
-        ("fedavg", "privacy per image", "no"),  # it does not clip each image's gradient
+        ("fedavg", "privacy per image", "yes"),  # it takes noisy steps
+        ("ridge", "privacy per image", "no"),  # its sums must be exact
         ("fedavg", "cross-validation", "no"),
         ("licfl", "secure aggregation", "no"),  # it clusters single updates
         ("feddf", "slow sites", "rounds wait"),  # it runs at sites, if it gets public images

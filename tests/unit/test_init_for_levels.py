@@ -134,7 +134,7 @@ def test_check_names_the_site_that_rules_a_method_out():
 
 @pytest.mark.parametrize(
     ("policy", "needs_masks"),
-    [({"protection": "noise"}, False), ({"epsilon": 9}, True), ({"protection": "none"}, True)],
+    [({"protection": "noise"}, False), ({"epsilon": 9}, True), ({"protection": "none"}, True), ({}, True)],
 )
 def test_an_enrolled_site_sends_unmasked_noise_only_if_its_owner_wrote_the_level(policy, needs_masks):
     enrolment = {"public_key": "a" * 64, "tokens": {}}

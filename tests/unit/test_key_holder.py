@@ -33,7 +33,7 @@ def served(tmp_path_factory):
             url = process.stdout.readline().strip().removeprefix("QUORATE_KEY_HOLDER=")
             lines = CliRunner().invoke(quorate, ["key-holder", "enrol", "north", "--folder", str(folder)]).stdout
             paint(folder / "images", domains=["flat"])
-            (folder / "site.yaml").write_text(SITE + lines)
+            (folder / "site.yaml").write_text(SITE + "policy: {protection: none}\n" + lines)
             yield RemoteKeyHolder(url), read_site(folder / "site.yaml")
         finally:
             process.terminate()
