@@ -172,7 +172,8 @@ class Evaluate(Frozen):
     tries all settings on the sample, and then the best four (two without inner blocks) on all images. That is several
     times as fast. Null tries all settings on all images.
     test_share: test on this share of each owner's images, and train on all others. The test images then also calibrate
-    the probabilities. A test split that comes with the data stays. Null splits 60/20/20.
+    the probabilities. A test split that comes with the data stays. Null splits 60/20/20. With privacy per patient or
+    image, a hash draws about this share.
     all_images: train nothing, and let each site score the model of `start_from` on all images that it has not learned
     from. `quorate evaluate --at SITE` sets it.
     error_rate: the share of wrong answers to keep, such as 0.05. The model says *unsure* where it cannot. Half of the

@@ -125,9 +125,9 @@ def keep_validation_images(draft: Draft) -> Iterator[Change]:
     e, spec = draft.experiment, draft.experiment.evaluate
     needs_val = {f"evaluate.{key}": getattr(spec, key) for key in ("patience", "thresholds", "error_rate", "personal")}
     reasons = {
-        "use_all_labels tests by cross-validation": e.use_all_labels,
+        "use_all_labels tests by cross-validation": e.use_all_labels and not e.unit_privacy,
         "evaluate.all_images trains nothing": spec.all_images,
-        "privacy per image or group has its own split": e.unit_privacy,
+        "without use_all_labels, a private run keeps validation images": e.unit_privacy and not e.use_all_labels,
         "data.split: permutation keeps the split of FedCLIP's code": e.data and e.data.split == "permutation",
         f"method {e.method.name} chooses its penalty on validation images": e.method_profile.tunes_by_validation,
         **{f"{key} needs validation images": value for key, value in needs_val.items()},

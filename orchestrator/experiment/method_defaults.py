@@ -142,6 +142,8 @@ def _of_run(draft: Draft, setup: Setup) -> dict[str, Any]:
         best["method.params.fast_attention"] = True
     if e.privacy:
         best["evaluate.noisy_scores"] = True
+    if e.unit_privacy and setup.is_published:
+        best |= TEST_SHARE
     if e.sites:
         best["rounds.short_tasks"] = True
     suits_opening = setup.is_published and e.objective == "single_label"

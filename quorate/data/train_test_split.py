@@ -182,20 +182,29 @@ def predefined(parts: Sequence[Part]) -> Parts:
     return Parts(*(np.flatnonzero(np.array(parts, dtype=str) == part) for part in PARTS))
 
 
-def with_independent_parts(images: Images, seed: int) -> Images:
+def with_independent_parts(images: Images, seed: int, test_share: float | None = None) -> Images:
     """The images with parts that no other image affects: a hash of the group, or else of the file, decides 60/20/20.
 
     Differential privacy needs this, because one more image or another label reshuffles a stratified split. Parts that
-    the data give are kept. The images need their `contents`.
+    the data give are kept. The images need their `contents`. test_share: as in `evaluate`.
     """
     if images.parts and not images.is_val_added:
         return images
     keys = (group or content for content, group in zip_longest(images.contents, images.groups))
-    parts = tuple(FIFTHS[derive(seed, "part", key) % len(FIFTHS)] for key in keys)
+    parts = tuple(_part_of(derive(seed, "part", key), test_share) for key in keys)
     if images.parts:
         pairs = zip(images.parts, parts, strict=True)
         parts = tuple(given if given == "test" else "val" if drawn == "val" else "train" for given, drawn in pairs)
     return replace(images, parts=parts, is_val_added=False)
+
+
+def _part_of(number: int, test_share: float | None) -> Part:
+    """The part of a random number. A smaller share tests only on images that a larger one tests on too."""
+    rest, fifth = divmod(number, len(FIFTHS))
+    if test_share is None:
+        return FIFTHS[fifth]
+    from_last = (len(FIFTHS) - 1 - fifth + rest % 1000 / 1000) / len(FIFTHS)
+    return "test" if from_last < test_share else "train"
 
 
 def all_for_testing(count: int) -> Parts:

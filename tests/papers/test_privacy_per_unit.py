@@ -13,7 +13,10 @@ from dp_accounting.pld import PLDAccountant
 from quorate.api.functions import read
 from quorate.compute.tensors import generator, norm
 from quorate.data.images import Images
+from quorate.data.splitting.owners import read_images
+from quorate.data.splitting.run_split import Splitter
 from quorate.data.train_test_split import with_independent_parts
+from quorate.infra import settings
 from quorate.learning.method import NOISE, Examples
 from quorate.learning.methods.clipped_logistic import ClippedLogistic
 from quorate.learning.privacy.units import clipped_sum
@@ -131,6 +134,25 @@ def test_no_image_affects_the_part_of_another() -> None:
     assert with_independent_parts(given, 0).parts == given.parts
     redrawn = with_independent_parts(replace(given, is_val_added=True), 0).parts
     assert redrawn == ("test",) * 500 + tuple("val" if part == "val" else "train" for part in parts[500:])
+
+
+def test_a_smaller_test_share_takes_its_images_from_the_larger_one_and_trains_on_all_others() -> None:
+    names = tuple(map(str, range(2000)))
+    images = Images(tuple(map(Path, names)), np.arange(2000) % 2, ("all",) * 2000, ("a", "b"), contents=names)
+    eighth, fifth, plain = (np.array(with_independent_parts(images, 0, share).parts) for share in (0.125, 0.2, None))
+    assert set(eighth) == {"train", "test"} and (eighth == "test").sum() == pytest.approx(250, abs=45)
+    assert (fifth[eighth == "test"] == "test").all() and ((fifth == "test") == (plain == "test")).all()
+    assert with_independent_parts(images.take(np.arange(1, 2000)), 0, 0.125).parts == tuple(eighth[1:])
+
+
+@pytest.mark.parametrize(("changes", "share"), [({}, 0.125), ({"use_all_labels": False}, None)])
+def test_a_private_run_on_a_published_backbone_tests_on_an_eighth(changes: dict[str, object], share: float) -> None:
+    backbone = {"name": "open_clip", "params": {"model": "ViT-B-32", "pretrained": "openai"}}
+    made = read(FILE | {"model": {"backbone": backbone}} | changes, None, {})
+    assert made.evaluate.test_share == share
+    owners = Splitter.of(made, made.data).owners(read_images(made.data, settings.read().cache), None).clients.values()
+    sizes = np.array([sum(len(getattr(owner.parts, part)) for owner in owners) for part in ("train", "val", "test")])
+    assert sizes / sizes.sum() == pytest.approx([0.875, 0, 0.125] if share else [0.6, 0.2, 0.2], abs=0.04)
 
 
 def test_one_line_turns_logistic_into_its_private_form() -> None:

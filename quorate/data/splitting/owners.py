@@ -213,7 +213,7 @@ def owners_of(
     images = _with_split_or_domains(images, hold_out)
     has_given_split = bool(images.parts)
     if independent:
-        images = with_independent_parts(with_contents(images), secret or seed)
+        images = with_independent_parts(with_contents(images), secret or seed, test_share)
     elif images.parts and images.selection:
         images = with_new_labels_placed(images, hold_out)
     kept = np.flatnonzero([d not in hold_out for d in images.domains])
