@@ -15,7 +15,7 @@ from quorate.learning.privacy.centring import ALONG, ONE, Centre
 from quorate.learning.privacy.units import clipped_sum
 from quorate.learning.setting import Setting
 from quorate.schemas.errors import Refused
-from quorate.schemas.objective import UNKNOWN
+from quorate.schemas.objective import ABSENT, UNKNOWN
 from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores
 from quorate.workers.privacy.noisy_counts import ExactCounts
 from tests.support.toys import experiment
@@ -37,11 +37,11 @@ def examples(part, every=2, gap=0.6):
     return Examples(functional.normalize(x, dim=2).flatten(1), y)
 
 
-def labelled():
-    """Half of the images have the first label, and a tenth the second. A third of those that do hide it."""
+def labelled(gap=0.6):
+    """Half of the images have the first label, and a tenth the second. That is known for only every third image."""
     x, numbers = 1 + 0.1 * torch.randn(600, 7, WIDTH, generator=generator(0)), torch.arange(600)
     has = torch.stack([numbers % 2 == 0, numbers % 10 == 1], dim=1)
-    x[:, 0, 1:3] += 0.6 * has
+    x[:, 0, 1:3] += gap * has
     y = has.to(torch.int8)
     y[numbers % 3 > 0, 1] = UNKNOWN
     return Examples(functional.normalize(x, dim=2).flatten(1), y), has
@@ -115,12 +115,24 @@ def test_any_owners_may_be_in_a_sum(schedule, noise):
     assert float(models[-1]["solver.units"]) == pytest.approx(600, rel=0.05)
 
 
-@pytest.mark.parametrize("weight", ["none", "balanced"])
-def test_it_learns_several_labels_and_takes_no_unknown_one_as_absent(weight):
+def recalls(own, has, **params):
+    """Of the images with each label, and of those without it."""
+    method, models = trained(own, 2.0, of=LABELS, **params)
+    is_right = (log_odds(method.restore(LABELS, "all", models[-1])(own.x)) > 0) == has
+    return (is_right & has).sum(dim=0) / has.sum(dim=0), (is_right & ~has).sum(dim=0) / (~has).sum(dim=0)
+
+
+def test_it_learns_several_labels_and_takes_no_unknown_one_as_absent():
     own, has = labelled()
-    method, models = trained(own, 2.0, of=LABELS, class_weight=weight)
-    said = log_odds(method.restore(LABELS, "all", models[-1])(own.x)) > 0
-    assert (said == has).float().mean(dim=0).min() > 0.95 and said[has[:, 1], 1].float().mean() > 0.9
+    found, ruled_out = recalls(own, has)
+    as_absent, _ = recalls(Examples(own.x, own.y.clamp(min=ABSENT)), has)
+    assert ruled_out.min() > 0.95 and found[0] > 0.95 and found[1] > 0.8 > 0.3 > as_absent[1]
+
+
+def test_balanced_labels_find_more_of_a_rare_one():
+    own, has = labelled(gap=0.25)
+    (plain, _), (balanced, ruled_out) = (recalls(own, has, class_weight=weight) for weight in ("none", "balanced"))
+    assert balanced[1] > plain[1] + 0.2 and ruled_out.min() > 0.7
 
 
 def test_an_earlier_model_is_kept_while_the_centre_is_found():

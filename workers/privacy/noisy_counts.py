@@ -32,16 +32,16 @@ class ExactCounts:
 
     @classmethod
     def of(cls, model: Scored, zero_shot: Scored, weights: torch.Tensor, classes: int) -> "ExactCounts":
-        """Count the answers for the same images."""
+        """Count the answers for the same images. An image with several labels has no one class, so none is counted."""
         right, before = model.right.long(), zero_shot.right.long()
-        return cls(
-            weights.new_zeros(4).index_add(0, 2 * right + before, weights),
-            weights.new_zeros(2 * classes).index_add(0, 2 * model.y + right, weights),
-        )
+        outcomes = weights.new_zeros(4).index_add(0, 2 * right + before, weights)
+        if model.y.dim() > 1:
+            return cls(outcomes, weights.new_zeros(0))
+        return cls(outcomes, weights.new_zeros(2 * classes).index_add(0, 2 * model.y + right, weights))
 
     def noised(self, multiplier: float, *, per_class: bool) -> NoisyCounts:
         """Return one Gaussian release with this noise multiplier."""
-        tables = [self.outcomes, self.classes] if per_class else [self.outcomes]
+        tables = [self.outcomes, self.classes] if per_class and len(self.classes) else [self.outcomes]
         exact, std = torch.cat(tables), multiplier * sqrt(len(tables))
         cells = (exact + noise.gaussian(len(exact), std)).round(decimals=2)
         return NoisyCounts(outcomes=tuple(cells[:4].tolist()), classes=tuple(cells[4:].view(-1, 2).tolist()), noise=std)

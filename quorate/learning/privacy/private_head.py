@@ -38,8 +38,8 @@ ZERO_SHOT = 0.7
 """The weight of zero-shot in the first head, per radius: it counts for less where all images look alike."""
 MOMENTUM, DISTANCE, MOST_DISTANCE = 0.4, 100.0, 1000.0
 """The sum of all step sizes is DISTANCE for 100 units per standard deviation of the whole run's noise."""
-ADJUSTMENT = 1.5
-"""The factor of the log-counts that balance the classes. It is above 1, because clipping favours common classes too."""
+ADJUSTMENT, LABEL_ADJUSTMENT = 1.5, 0.5
+"""The factors of the prior that balance classes and labels. They make up for the clipping, which changes that too."""
 
 
 class WideHead(LinearHead):
@@ -198,11 +198,11 @@ def _errors(client: Client, solver: Solver, logits: torch.Tensor) -> torch.Tenso
     Logit adjustment balances the classes (Menon et al., arXiv 2007.07314). Weights would waste signal.
     """
     privacy, y = client.setting.experiment.privacy, client.train.y
-    adjustment = ADJUSTMENT * solver.prior if solver.is_balanced else 0.0
+    prior = solver.prior if solver.is_balanced else 0.0
     if y.dim() == 1:
-        errors = (logits + adjustment).softmax(dim=1) - _has(y, logits.shape[1])
+        errors = (logits + ADJUSTMENT * prior).softmax(dim=1) - _has(y, logits.shape[1])
     else:
-        errors = ((log_odds(logits) + adjustment).sigmoid() - _has(y, y.shape[1])) * (y.int() != UNKNOWN)
+        errors = ((log_odds(logits) + LABEL_ADJUSTMENT * prior).sigmoid() - _has(y, y.shape[1])) * (y.int() != UNKNOWN)
     return errors / (privacy.clip if privacy else UNIT_CLIP)
 
 
