@@ -17,7 +17,7 @@ from quorate.orchestrator.experiment.straggler_policy import against_latest_mode
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, with_default, with_fit, with_unset, with_values
-from quorate.schemas.privacy import MAX_PARTICIPATIONS
+from quorate.schemas.privacy import MAX_PARTICIPATIONS, unit_word
 from quorate.schemas.rounds import COUNTS, MAX_CLIENTS_PER_TASK
 from quorate.schemas.staleness import Constant
 from quorate.schemas.zero_shot_share import unmixed
@@ -74,7 +74,8 @@ def clip_each_unit(draft: Draft) -> Iterator[Respelling | Note | Conflict]:
         private = following_unit(e.model_copy(update={"method": Choice(name=name)}))
     yield Respelling(private)
     if e.privacy and private.method.name != name:
-        yield Note(f"with privacy per {e.privacy.unit}, method {name} runs in its private form, {private.method.name}")
+        unit = unit_word(e.privacy.unit)
+        yield Note(f"with privacy per {unit}, method {name} runs in its private form, {private.method.name}")
 
 
 def following_unit(experiment: Experiment) -> Experiment:
@@ -84,7 +85,7 @@ def following_unit(experiment: Experiment) -> Experiment:
         return experiment
     if other := plugins.load(FAMILIES["method"], method).per_unit:
         if method.params.keys() - {"class_weight"}:
-            message = f"with privacy per {privacy.unit}, method {other} takes the place of {method.name}"
+            message = f"with privacy per {unit_word(privacy.unit)}, method {other} takes the place of {method.name}"
             raise ConfigError(message, hint="leave out method.params, except for class_weight")
         method = Choice(name=other, params=method.params)
     privacy = with_default(privacy, "participations", min(max(1, experiment.rounds.versions), MAX_PARTICIPATIONS))
@@ -123,11 +124,13 @@ def against_all_labels(experiment: Experiment, traits: Traits) -> tuple[str, str
 def keep_validation_images(draft: Draft) -> Iterator[Change]:
     """Turn `evaluate.test_share` off if the run needs another split."""
     e, spec = draft.experiment, draft.experiment.evaluate
+    if e.unit_privacy and e.use_all_labels:  # it has neither folds nor validation images
+        return
     needs_val = {f"evaluate.{key}": getattr(spec, key) for key in ("patience", "thresholds", "error_rate", "personal")}
     reasons = {
-        "use_all_labels tests by cross-validation": e.use_all_labels and not e.unit_privacy,
+        "use_all_labels tests by cross-validation": e.use_all_labels,
         "evaluate.all_images trains nothing": spec.all_images,
-        "without use_all_labels, a private run keeps validation images": e.unit_privacy and not e.use_all_labels,
+        "without use_all_labels, a private run keeps validation images": e.unit_privacy,
         "data.split: permutation keeps the split of FedCLIP's code": e.data and e.data.split == "permutation",
         f"method {e.method.name} chooses its penalty on validation images": e.method_profile.tunes_by_validation,
         **{f"{key} needs validation images": value for key, value in needs_val.items()},

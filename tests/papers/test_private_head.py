@@ -126,7 +126,7 @@ def test_it_learns_several_labels_and_takes_no_unknown_one_as_absent():
     own, has = labelled()
     found, ruled_out = recalls(own, has)
     as_absent, _ = recalls(Examples(own.x, own.y.clamp(min=ABSENT)), has)
-    assert ruled_out.min() > 0.95 and found[0] > 0.95 and found[1] > 0.8 > 0.3 > as_absent[1]
+    assert ruled_out.min() > 0.95 and found[0] > 0.95 and found[1] > 0.8 and as_absent[1] < 0.3
 
 
 def test_balanced_labels_find_more_of_a_rare_one():

@@ -39,11 +39,10 @@ def test_a_label_that_only_one_owner_records_is_learned():
 
 
 def test_sites_at_the_level_noise_learn_several_labels_and_send_noisy_scores(tmp_path):
-    sites = Hospitals(tmp_path, COLUMNS, dict.fromkeys(COLUMNS, {"protection": "noise", "epsilon": 2000}))
+    sites = Hospitals(tmp_path, COLUMNS, {site: {"protection": "noise", "epsilon": 2000} for site in COLUMNS})
     report = sites.run(**FAINT, model=LOGISTIC["model"] | {"classes": FINDINGS}).report
     assert report.status == "finished" and report.noisy_scores.sites == tuple(COLUMNS)
     assert report.noisy_scores.accuracy.value > 0.7 and not report.noisy_scores.recall
-    print(report.warnings)
 
 
 @pytest.mark.parametrize("earlier", [{}, FAINT], ids=["exact", "private"])
@@ -52,7 +51,7 @@ def test_a_run_goes_on_from_an_earlier_model_and_learns_a_new_class(earlier):
     shutil.copytree("images", "two", ignore=shutil.ignore_patterns("green"))
     first = run("first", **earlier, data={"params": {"root": "two"}, "partition": "by_domain"})
     centred = run("centred", start_from="first", privacy=FAINT["privacy"], rounds={"versions": 1})
-    heads = [load_file(result.adapter_file)["all/weight"][:2] for result in (first, centred)]
+    heads = [load_file(result.adapter_file)["weight"][:2] for result in (first, centred)]
     torch.testing.assert_close(*heads)
     later = run("later", start_from="first", **FAINT)
     files = sorted(Path("images").glob("*/*/*.png"))

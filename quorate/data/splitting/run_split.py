@@ -139,7 +139,7 @@ class Splitter:
     def _drawn(self, images: Images) -> Owners:
         owners = owners_of(
             images, self.data, seed=self.seed, site=self.site, independent=self.independent, secret=self.secret,
-            test_share=None if self.independent else self.test_share,
+            test_share=self.test_share,
         )  # fmt: skip
         if not self.independent:
             return owners

@@ -35,7 +35,7 @@ from quorate.infra.formats.yaml_files import Document
 from quorate.infra.plugins import load
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.models._recommended import pinned
-from quorate.orchestrator.experiment.best_settings import MASKS_FROM, Setup, Size, best_settings
+from quorate.orchestrator.experiment.best_settings import MASKS_FROM, TEST_SHARE, Setup, Size, best_settings
 from quorate.orchestrator.experiment.fitting_backbone import DOWNLOAD, fitting_backbone
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import Choice
@@ -122,7 +122,9 @@ class Training:
         """
         method = Choice(name=self.method_for(owners.objective))
         if self.epsilon:
-            return Splitter(data, 0, independent=True, uses_all_labels=True).owners(images, None)
+            is_published = _choice(self.backbone or fitting_backbone(owners)[0]).name == "open_clip"
+            share = TEST_SHARE["evaluate.test_share"] if is_published else None
+            return Splitter(data, 0, independent=True, uses_all_labels=True, test_share=share).owners(images, None)
         if test_share := profile_of(method.name).test_share:
             return Splitter(data, 0, test_share=test_share).owners(images, None)
         if all(len(owner.parts.test) for owner in owners.clients.values()):
