@@ -100,7 +100,7 @@ def test_requests_and_runs_keep_their_hashes(run):
     assert {line["experiment"] for line in run.expected["ledger"] if line["run"] == "r"} == {sha256}
 
 
-@pytest.mark.parametrize("name", ["0.39", "0.39-masked"])
+@pytest.mark.parametrize("name", ["0.39"])
 def test_a_new_run_of_a_file_that_resolves_as_it_did_is_still_approved(run):
     ask(run, run.experiment)
     assert as_agreed(run.experiment, north()).use_all_labels == bool(run.experiment.use_all_labels)
@@ -115,9 +115,9 @@ def test_a_refusal_stays(run, visitors):
         ask(run, with_values(refused, {"model.zero_shot_for_visitors": visitors}))
 
 
-@pytest.mark.parametrize("name", ["plain", "0.3"])
+@pytest.mark.parametrize("name", ["plain", "0.3", "0.39-masked"])
 def test_a_new_run_of_a_file_that_now_gets_other_settings_is_asked_again(run):
-    """`plain` gets cross-validation and personal models. "0.3" gets another split."""
+    """`plain` gets cross-validation and personal models. "0.3" gets another split, and masks get more epochs."""
     with pytest.raises(ApprovalPending):
         ask(run, run.experiment)
     assert experiment_hash(run.experiment) in Approvals(Path("north")).requests()

@@ -11,6 +11,7 @@ from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.protection import about_levels
 from quorate.schemas.migrations import reports as stored_reports
+from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent, unit_word
 from quorate.schemas.report import Report
 from quorate.use.export._markdown import text
@@ -23,7 +24,7 @@ MASKED = (
 PER_UNIT = (
     "The training has differential privacy for each {unit}: {spent}. That compares the run with one in which the "
     "{unit} is blank: it is counted, but contributes zeros. Compared with one in which another {unit} takes its "
-    "place, {replaced}. The numbers of images, their owners and the names of the classes count as public. {several} "
+    "place, {replaced}. The owners, the classes and any exact numbers of images count as public. {several} "
     "The owners clipped each {unit}'s share and added the noise, with the multiplier {spent.noise_multiplier:.3g}, in "
     "at most {spent.participations} rounds. This covers the tensors and any noisy counts. It covers nothing else "
     "in the list above, nor personal models."
@@ -31,9 +32,9 @@ PER_UNIT = (
 SEVERAL = {
     "auto": "The unit is the patient where the data name one, and else the image. A patient has less protection if "
     "several owners have images of it, and so has a picture that was saved again under another patient or none.",
-    "image": "A person with several images, or an image with copies, has less protection.",
+    "image": "A person with several images, or a picture that was saved again, has less protection.",
     "group": "A group, such as a patient, has less protection if several owners have images of it, and so has a "
-    "picture with copies in several groups. The exact numbers of images can show how many a group has.",
+    "picture that was saved again in another group. Exact numbers of images can show how many a group has.",
 }
 SHARES = "That assumes that {} owners per sum keep their noise secret. Against one of them, which knows its own, {}."
 SCORES_KEPT = "The sites kept their exact scores, which would reveal something about their test images."
@@ -61,7 +62,8 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
         yield "The sites sent their images to the black boxes that the method names. The run could get from a site:"
     else:
         yield "Image files and their names never left the sites. The run could get from a site:"
-    yield "\n".join(f"- {item}" for item in in_words(experiment))
+    all_add_noise = bool(sites) and all(report.levels.get(site) == "noise" for site in sites)
+    yield "\n".join(f"- {item}" for item in in_words(experiment, Policy() if all_add_noise else None))
     yield f"The updates are those of the method (transforms applied to them: {text(transforms)}). {sends}".strip()
     if sites:
         yield from stored_reports.former_disclosures(report.code_version)
