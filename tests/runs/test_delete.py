@@ -31,7 +31,7 @@ def trained(tmp_path_factory):
     root = tmp_path_factory.mktemp("federation")
     federation = Federation(root)
     for name in RUNS:
-        outcome = federation.run(name, method={"name": "logistic"}, rounds={"versions": 1})
+        outcome = federation.run(name, method={"name": "logistic"}, rounds={"versions": 1, "keep_sums": True})
         run_folder.save(outcome, Experiment.from_stored(outcome.events[0].facts["experiment"]), root / "runs")
     return root
 
