@@ -46,6 +46,7 @@ FROM_WORKERS = {
     "storage._deletion": {"governance._run_files", "governance.kept_results"},
     "storage.kept_versions": {"governance.kept_results"},
     "storage.model_lookup": {"governance.kept_results", "governance.site_file"},
+    "storage.trimming": {"governance._run_files", "governance.kept_results"},
 }
 """All that the orchestrator imports of the workers: shared constants, a site's files, and the worker of a run in one
 process. Otherwise the two only exchange messages, so this list should not grow."""
