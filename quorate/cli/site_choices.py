@@ -4,7 +4,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 import click
 
@@ -48,7 +48,7 @@ class SiteChoices:
         if self.level:
             return self.level
         levels, usual = click.Choice(list(WHAT_OTHERS_LEARN)), read_site_file(self.file).policy.level
-        return cast("Level", click.prompt("Protection", usual, type=levels, err=True))
+        return click.prompt("Protection", usual, type=levels, err=True)
 
     def _price(self) -> str:
         from quorate.orchestrator.experiment.privacy_price import rough_cost  # noqa: PLC0415

@@ -118,5 +118,5 @@ def _centre(model: Tensors) -> Centre:
 
 
 def _moved(centre: Centre, sums: torch.Tensor) -> Centre:
-    total, blanks = sums.split([len(centre.mean) + 1, BLANKS])
+    total, blanks = torch.split(sums, [len(centre.mean) + 1, BLANKS])
     return centre.moved(total, float(blanks.square().mean().sqrt()))

@@ -142,8 +142,13 @@ def _has_model(task: Task, resources: Resources, site: Site) -> bool:
 def split_of(owner: Owner) -> Split:
     """The numbers of an owner's images."""
     parts = owner.parts
-    folds = {"cross_validated": sum(map(len, parts.whole_folds)), "unscored": sum(map(len, parts.beside_folds))}
-    return Split(train=len(parts.train), val=len(parts.val), test=len(parts.test), **folds)
+    return Split(
+        train=len(parts.train),
+        val=len(parts.val),
+        test=len(parts.test),
+        cross_validated=sum(map(len, parts.whole_folds)),
+        unscored=sum(map(len, parts.beside_folds)),
+    )
 
 
 def _of_clients(task: Task, results: Sequence[ClientResult], files: PrivateFiles) -> Tensors:

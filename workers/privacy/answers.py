@@ -12,9 +12,9 @@ from pathlib import Path
 
 from quorate.compute.tensors import Tensors, pack, unpack
 from quorate.learning.privacy.accounting import least_noise
+from quorate.learning.setting import Setting
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import Refused, StoreError
-from quorate.schemas.experiment import Setting
 from quorate.schemas.privacy import Privacy
 from quorate.workers.governance.approvals import experiment_hash
 from quorate.workers.governance.ledger import Ledger

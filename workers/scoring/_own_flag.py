@@ -28,7 +28,7 @@ def own_flag(turn: Turn, features: Examples, setting: Setting) -> Tensors:
     distance, units = distance_of(tensors, widths), turn.val.unit_numbers
     assert distance is not None, "there are enough images"
     bins = in_bins(torch.cat(list(map(distance, in_chunks(select(features, turn.parts.val).x)))))
-    first = first_unfamiliar_bin(bins, grouped_pairs(units), repeats=len(units) - len(units.unique()))
+    first = first_unfamiliar_bin(bins, grouped_pairs(units), repeats=len(units) - len(torch.unique(units)))
     return {} if first is None else tensors | {UNFAMILIAR_FROM: torch.tensor([lower_edge(first)])}
 
 

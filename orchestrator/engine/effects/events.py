@@ -46,7 +46,7 @@ def _tests(descriptions: Iterable[Description]) -> dict[str, dict[str, Any]]:
 def _names_classes(description: Description) -> bool:
     """A site that adds noise and has no list names none, though it has some."""
     is_silent = not description.classes and any(split.uncounted for split in description.clients.values())
-    return bool(description.site) and not is_silent
+    return not is_silent
 
 
 def _levels(descriptions: Iterable[Description]) -> dict[str, dict[str, str]]:
@@ -64,7 +64,7 @@ def described_facts(
 ) -> dict[str, Any]:
     """What the event `described` says. missing: the tasks of the sites that have not answered."""
     clients = {c: s.model_dump() for d in descriptions for c, s in d.clients.items()}
-    classes = {description.site: description.classes for description in descriptions if _names_classes(description)}
+    classes = {found.site: found.classes for found in descriptions if found.site and _names_classes(found)}
     return {
         "clients": clients,
         "held_out": sorted({h for d in descriptions for h in d.held_out}),
@@ -87,7 +87,7 @@ def first_warnings(plan: Plan, descriptions: Collection[Description]) -> Iterato
     """What the descriptions at the start of a run give reason to warn of."""
     for description in descriptions:
         yield from site_warnings(plan, description)
-    classes = {description.site: description.classes for description in descriptions if _names_classes(description)}
+    classes = {found.site: found.classes for found in descriptions if found.site and _names_classes(found)}
     are_labels = plan.experiment.objective == "multi_label"
     yield from lone_class_warnings(classes, plan.experiment.model.classes, are_labels=are_labels)
     yield from vote_rules.warnings(plan, vote_rules.of_descriptions(descriptions))

@@ -30,7 +30,7 @@ class _Tap(TorchFunctionMode):
     """Records the inputs of the linear layers that have these matrices, and adds an offset to their outputs."""
 
     def __init__(self, matrices: Mapping[str, torch.Tensor], offsets: Tensors) -> None:
-        super().__init__()  # type: ignore[no-untyped-call]
+        super().__init__()
         self.names, self.offsets = {id(matrix): name for name, matrix in matrices.items()}, offsets
         self.inputs = defaultdict[str, list[torch.Tensor]](list)
 

@@ -178,7 +178,7 @@ def update(client: Client, model: nn.Module) -> Tensors:
         errors, rows = _errors(client, solver, model(x)), ALONG * solver.estimate.offsets(points)
         gradient = clipped_sum(errors, functional.pad(rows, (0, 1), value=BIAS), groups)
         sums[GRADIENT][: len(gradient)] = _rest(COUNT_WEIGHT) * gradient
-        sums[COUNT] += COUNT_WEIGHT * (len(x) if groups is None else len(groups.unique()))
+        sums[COUNT] += COUNT_WEIGHT * (len(x) if groups is None else len(torch.unique(groups)))
     return sums
 
 

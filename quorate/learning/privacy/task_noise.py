@@ -81,7 +81,7 @@ class Noise:
         """
         if rows.dim() != 2 or len(rows) != len(self.units):
             raise ValueError("each training example needs one row")
-        _, places, sizes = self.units.unique(return_inverse=True, return_counts=True)
+        _, places, sizes = torch.unique(self.units, return_inverse=True, return_counts=True)
 
         def factors(chosen: torch.Tensor) -> Factors:
             own = rows[chosen].detach().double()

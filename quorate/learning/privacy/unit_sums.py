@@ -26,7 +26,7 @@ def unit_sums(factors_of: Callable[[torch.Tensor], Factors], units: torch.Tensor
             _add(total, _of_small_units(_bounded(factors_of(pack)), units[pack]))
             continue
         own = {name: torch.zeros_like(t) for name, t in total.items()}
-        for part in pack.split(most):
+        for part in torch.split(pack, most):
             _add(own, _products(_bounded(factors_of(part))))
         length = torch.stack([t.norm() for t in own.values()]).norm()
         _add(total, {name: t / length.clamp(min=1) for name, t in own.items()})
@@ -41,7 +41,7 @@ def squared_norms(factors: Factors) -> torch.Tensor:
 def _packs(units: torch.Tensor, most: int) -> Iterator[torch.Tensor]:
     """The indices of whole units: up to `most` images, or else a single unit."""
     order, start, end = units.argsort(stable=True), 0, 0
-    for size in units.unique(return_counts=True)[1].tolist():
+    for size in torch.unique(units, return_counts=True)[1].tolist():
         if end > start and end + size - start > most:
             yield order[start:end]
             start = end

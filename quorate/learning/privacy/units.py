@@ -33,7 +33,7 @@ def training_groups(experiment: Experiment, owner: Owner) -> torch.Tensor | None
     if not experiment.unit_privacy:
         return None
     numbers = unit_numbers(owner, owner.parts.train, experiment.unit_privacy.unit)
-    return numbers if len(numbers.unique()) < len(numbers) else None
+    return numbers if len(torch.unique(numbers)) < len(numbers) else None
 
 
 def training_hash(owner: Owner) -> str:
