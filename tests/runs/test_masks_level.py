@@ -62,6 +62,7 @@ def with_labels(sites, columns):
 
 
 @pytest.mark.parametrize("method", ["logistic", "fedclip"])
+@slow
 def test_the_defaults_suit_such_sites_and_a_repeated_run_asks_nobody(sites, method):
     for name in ("first", "again"):
         outcome = sites.run(masked(method=method), name=name)
@@ -103,6 +104,7 @@ def test_no_sum_lacks_a_site_that_was_away(sites):
     assert members(outcome) == [set(FOUR)] * 3
 
 
+@slow
 def test_a_site_refuses_a_run_that_names_no_members(sites, monkeypatch):
     monkeypatch.setattr(Plan, "among", lambda self, _: self)
     assert not members(sites.run(masked()))
@@ -138,7 +140,9 @@ def test_a_site_with_noise_and_masks_demands_the_same_members_too(sites):
 # --- small classes and counts
 
 
-@pytest.mark.parametrize(("count", "leaves"), [(1, False), (6, False), (10, True)])
+@pytest.mark.parametrize(
+    ("count", "leaves"), [(1, False), pytest.param(6, False, marks=slow), pytest.param(10, True, marks=slow)]
+)
 def test_a_class_with_few_training_images_stays_at_the_site(sites, monkeypatch, count, leaves):
     add_images(sites, "north", "tumour", count)
     observer = Observer(monkeypatch)
@@ -149,6 +153,7 @@ def test_a_class_with_few_training_images_stays_at_the_site(sites, monkeypatch, 
     assert any(b"tumour" in file.read_bytes() for file in stored) == leaves
 
 
+@slow
 def test_a_site_sends_no_small_count(sites):
     """The model is wrong about a few of north's images, and a second run encodes only one."""
     add_images(sites, "north", "green", 10)
@@ -162,6 +167,7 @@ def test_a_site_sends_no_small_count(sites):
     assert not any(0 < one.get("encodes", 0) < 5 for one in (*answers, *results))
 
 
+@slow
 def test_a_site_with_too_few_images_to_test_on_still_trains(sites):
     for file in (sites.images / "north").glob("amber/*"):
         file.unlink()
@@ -199,6 +205,7 @@ def test_a_site_refuses_sums_whose_parts_have_few_possible_values(sites, changes
     assert cure in refusal(sites, "north") and not sent(sites, "north", "description")
 
 
+@slow
 def test_a_site_refuses_a_second_weighting(sites):
     sites.run(masked(), name="first")
     assert not members(sites.run(masked(method={"name": "fedclip", "params": {"weight": "uniform"}})))
@@ -262,6 +269,7 @@ def test_images_that_are_deleted_during_a_run_stop_its_sums(sites, deleted, is_p
     assert sent(sites, "north", "refusal")[-1].content.get("pending", False) == is_pending
 
 
+@slow
 def test_exact_updates_at_a_lower_level_count_as_earlier_sums(sites):
     settings, sites.settings = sites.settings, {}
     sites.run(masked(secure_aggregation=None), name="first")
