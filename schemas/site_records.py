@@ -95,7 +95,7 @@ class KeptEvaluation(Frozen):
 
     time: Unix seconds. model: the hash of the model's blob. clients, held_out, domains: as in a Description.
     results: of the owners in this group, with the scores that did not leave. test: a stored file may lack it.
-    split_numbers: as in the ledger, for any update of the run.
+    split_numbers: as in the ledger, for any update of the run. level: the site's protection at that time.
     """
 
     run: Name
@@ -111,6 +111,7 @@ class KeptEvaluation(Frozen):
     domains: dict[Name, tuple[str, ...]]
     results: tuple[ClientResult, ...]
     test: SiteTest | None = Field(default=None, exclude_if=operator.not_)
+    level: Level | None = Field(default=None, exclude_if=operator.not_)
     split_numbers: bool = Field(default=False, exclude_if=operator.not_)
 
     @property

@@ -46,6 +46,7 @@ def journal(evaluations: Sequence[KeptEvaluation]) -> list[Event]:
     described = last.model_dump(mode="json", include={"clients", "domains"}) | {"held_out": sorted(last.held_out)}
     described |= last.setting.model_dump(mode="json", include={"classes", "fingerprint"})
     described |= {"tests": {"": last.test.model_dump(mode="json")}} if last.test else {}
+    described |= {"levels": {last.site: last.level}} if last.level else {}
     return [
         _event("started", first, None, started | {"code_version": last.code_version, "virtual": False}),
         _event("described", first, None, described),

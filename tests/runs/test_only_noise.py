@@ -4,13 +4,15 @@ import pytest
 
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage import kept_versions, run_folder
 from quorate.reports import short_report
 from quorate.reports.html import data, page
 from quorate.reports.run_catalog import saved_timeline
 from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.totals import Totals
 from quorate.use.export import _card_privacy
+from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.ledger import Ledger
 from tests.support.embedded import ignore, run
 from tests.support.four_sites import FOUR, images, joint
@@ -125,6 +127,8 @@ def test_the_report_and_the_card_record_the_level_of_each_site_also_of_a_late_on
     assert outcome.report.levels == dict.fromkeys(FOUR[:3], "noise") | {"west": "none"}
     for said in accounts_of(outcome, private(), sites.root):
         assert "noise at east, north and south; none at west" in said and "timing" in said and "Real sites" not in said
+    kept = kept_versions.evaluations_up_to(KeptResults(sites.root / "north"), "r", VERSIONS)
+    assert Totals(kept_versions.journal(kept)).levels == {"north": "noise"}
 
 
 @pytest.mark.slow

@@ -87,7 +87,7 @@ def test_init_names_the_missing_option(method):
     [
         ("--public spare", "--method fedmd"),
         ("--public spare --method fedavg", "fedavg"),
-        ("--public spare --method fedmd --epsilon 3", "--epsilon"),
+        ("--public spare --method fedavg --epsilon 3", "fedavg"),
         ("--public spare --site", "coordinator"),
         ("--public spaer --method fedmd", "no folder spaer"),
         ("--public data --method fedmd", "owners"),

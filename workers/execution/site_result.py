@@ -106,7 +106,8 @@ def _keep(task: Task, resources: Resources, site: Site, results: Sequence[Client
     is_split = bool(setting.experiment.secure_aggregation) and Ledger(site.data.private).has_split_numbers(task.run)
     kept = KeptEvaluation(
         run=task.run, site=site.name, version=task.base, group=task.group, time=time.time(), code_version=__version__,
-        setting=setting, model=_model_id(task, resources), results=tuple(results), split_numbers=is_split, **of_owners,
+        setting=setting, model=_model_id(task, resources), results=tuple(results), split_numbers=is_split,
+        level=site.data.policy.level, **of_owners,
     )  # fmt: skip
     own = _of_clients(task, results, PrivateFiles(site.data.private))
     tensors = prefixed(MODEL, model) | worth_keeping(setting.experiment.method.name, own)
