@@ -437,8 +437,7 @@ class Experiment(Frozen):  # noqa: PLW1641  its parameters are dicts, so it has 
             yield "captions have no classes: leave out evaluate.score, thresholds and personal"
         if self.evaluate.thresholds == "auto" and self.objective != "multi_label":
             yield "evaluate.thresholds: auto is for several labels per image; write true, or leave it out"
-        is_refused_later = self.is_logistic_on_labels  # with the real cause
-        if self.privacy and self.evaluate.thresholds and not (is_refused_later and self.privacy.unit != "client"):
+        if self.privacy and self.evaluate.thresholds:
             yield "the privacy budget does not cover evaluate.thresholds: leave it out"
         spec = self.evaluate
         if spec.all_images and (self.rounds.versions or not (self.start_from and self.sites)):

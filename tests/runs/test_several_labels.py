@@ -210,6 +210,7 @@ def test_a_run_with_slow_owners_ends_the_same_after_a_crash(tmp_path, sweep):
 @pytest.mark.parametrize(
     ("changes", "cure"),
     [
+        ({"privacy": {"epsilon": 3}, "evaluate": {"thresholds": "auto"}}, "does not cover evaluate.thresholds"),
         ({"privacy": {"epsilon": 3, "unit": "client"}}, "use a method such as fedavg"),
         ({"evaluate": {"error_rate": 0.05}}, "leave it out"),
         ({"method": "ridge"}, "logistic"),
