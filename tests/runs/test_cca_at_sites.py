@@ -178,9 +178,9 @@ def test_fedavg_has_a_learning_rate_for_captions(changes, params, lr):
     assert joint(method={"name": "fedavg", "params": params}, **changes).method.params.get("lr") == lr
 
 
-@pytest.mark.parametrize(("policy", "fact"), [("{}", "1,900"), ("{methods: [fedavg]}", "does not allow cca")])
+@pytest.mark.parametrize(("policy", "fact"), [("", "1,900"), ("methods: [fedavg]", "does not allow cca")])
 def test_a_site_is_told_what_the_sums_reveal(table, tmp_path, policy, fact):
     data = {"name": "csv", "params": {"file": str(table.with_stem("west")), "columns": {"caption": "caption"}}}
-    (tmp_path / "site.yaml").write_text(f"data: {data}\npolicy: {policy}\n")
+    (tmp_path / "site.yaml").write_text(f"data: {data}\npolicy: {{protection: none, {policy}}}\n")
     said = " ".join(command("check", str(tmp_path / "site.yaml")).split())
     assert "pick its caption" in said and fact in said and "logistic" not in said

@@ -88,10 +88,10 @@ def test_check_and_the_page_say_who_lacks_budget_or_enrolment():
 def test_a_lone_site_spends_its_budget_only_if_the_file_asks_for_it(tmp_path, images):
     settings, two = {"south": {"policy": {"epsilon": 2}}}, ("north", "south")
     assert "epsilon 2 of 2 left" in why_it_fails(
-        Federation(tmp_path / "a", images, settings=settings), private(sites=two, start_s=1, pause_s=1)
+        Federation(tmp_path / "a", images, settings=settings), private(sites=two, start_s=60, pause_s=60)
     )
     Federation(tmp_path, images, settings=settings).run(
-        private(sites=two, start_s=1, pause_s=1, rounds={"versions": 2, "quorum": 1})
+        private(sites=two, start_s=60, pause_s=60, rounds={"versions": 2, "quorum": 1})
     )
     assert charged(tmp_path) == pytest.approx([0, 3, 0], abs=1e-4)
 

@@ -8,6 +8,7 @@ import pytest
 from PIL import Image
 
 from quorate.cli import join
+from quorate.cli.site_choices import SiteChoices
 from quorate.schemas.disclosure import MATRICES, TRAINING, Kind
 from quorate.workers.governance import _exposure
 from quorate.workers.governance.approvals import Approvals, experiment_hash
@@ -37,12 +38,16 @@ def approval(**changes):
     return words("approve", experiment_hash(asked), "--yes")
 
 
+def no_choices():
+    return SiteChoices(Path("site.yaml"), None, is_sure=False)
+
+
 def first_screen(capsys):
-    join._check_data(None, None, verbose=False)
+    join._check_data(None, None, no_choices(), verbose=False)
     return " ".join(capsys.readouterr().out.split())
 
 
-def write_table(policy="{}", **columns):
+def write_table(policy="{protection: none}", **columns):
     """A site that reads the images from a table. columns: by role, the cell of each row's number."""
     paths = enumerate(sorted(Path("images").rglob("*.png")))
     rows = [["path", *columns], *([str(path), *(cell(n) for cell in columns.values())] for n, path in paths)]
@@ -75,7 +80,7 @@ def test_join_says_it_before_the_invitation_is_used(monkeypatch, capsys):
     monkeypatch.setattr(join.joining, "own_credentials", lambda _: None)
     monkeypatch.setattr(join.joining, "check_connection", lambda _: None)
     monkeypatch.setattr(join.joining, "accept", lambda _: capsys.readouterr().out)
-    told = join._accept(SimpleNamespace(site="north", role="site"), None)
+    told = join._accept(SimpleNamespace(site="north", role="site"), None, no_choices(), verbose=False)
     assert [truth for truth in TRUTHS if truth not in " ".join(told.lower().split())] == []
 
 
@@ -166,7 +171,9 @@ def test_check_lists_only_what_the_policy_lets_leave(tmp_path, policy, expected)
     site_in(tmp_path, policy=policy)
     told = words("check", "site.yaml")
     assert [name for name, text in beginnings.items() if f"# - {text}" in told] == expected.split()
-    assert "# - updates," in told and "# - how many images are new" in told
+    is_exact = "epsilon" not in policy
+    assert ("# - updates," in told, "# - how many images are new" in told) == (is_exact, is_exact)
+    assert ("# - updates with noise" in told) != is_exact
 
 
 def test_approval_does_not_need_the_images(tmp_path):

@@ -206,7 +206,8 @@ class Gate:
             if not (record.masked and record.masked_sum):
                 raise Refused("this site has not admitted the sum that the update is for")
             self._sums.confirm(record.run, self._experiment, record.masked_sum)
-        if self.site.policy.accounting == "exact" and (privacy := self._experiment.privacy):
+        policy = self.site.policy
+        if policy.epsilon and policy.accounting == "exact" and (privacy := self._experiment.privacy):
             refusals.raise_first(refusals.of_release(self._ledger.spending(), record, privacy))
 
     def _check_budget(self, experiment: Experiment) -> None:
