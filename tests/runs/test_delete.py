@@ -224,7 +224,8 @@ def test_the_ledger_and_the_spent_epsilon_outlast_a_deletion(tmp_path, monkeypat
     before = [file.read_bytes() for file in records]
     assert command("delete", "jan", "--yes").exit_code == 0
     assert [file.read_bytes() for file in records] == before and "jan" not in command("runs").stdout
-    assert "epsilon 1 of 4 left" in federation.run("feb", start_s=1, pause_s=1, **private).report.reason
+    assert "quorate approve" in federation.run("feb", start_s=1, pause_s=1, **private).report.reason
+    assert "epsilon 1 of 4 left" in records[0].read_text().splitlines()[-1]
 
 
 def test_a_site_compares_its_own_scores(site):

@@ -87,9 +87,11 @@ def test_check_and_the_page_say_who_lacks_budget_or_enrolment():
 
 def test_a_lone_site_spends_its_budget_only_if_the_file_asks_for_it(tmp_path, images):
     settings, two = {"south": {"policy": {"epsilon": 2}}}, ("north", "south")
-    assert "epsilon 2 of 2 left" in why_it_fails(
+    reason = why_it_fails(
         Federation(tmp_path / "a", images, settings=settings), private(sites=two, start_s=60, pause_s=60)
     )
+    *_, answer = Ledger(tmp_path / "a/south").records(pytest.fail)
+    assert "south" in reason and "quorate approve" in reason and "epsilon 2 of 2 left" in answer.content["message"]
     Federation(tmp_path, images, settings=settings).run(
         private(sites=two, start_s=60, pause_s=60, rounds={"versions": 2, "quorum": 1})
     )

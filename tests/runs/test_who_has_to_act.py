@@ -317,12 +317,12 @@ def waiting_site(folder, monkeypatch, experiment):
     return approvals
 
 
-def test_approve_asks_one_question_below_the_five_lines(tmp_path, monkeypatch):
+def test_approve_asks_one_question_below_the_summary(tmp_path, monkeypatch):
     approvals = waiting_site(tmp_path, monkeypatch, federated())
     (sha256,) = approvals.requests()
     monkeypatch.setattr("click.termui.isatty", lambda _: True)  # a pause would take the answer
     lines = command("approve", sha256, typed="y\n").stdout.splitlines()
-    assert lines[0].startswith("Run:") and lines[-8:-2] == lines[:6] and lines[-2].startswith("Approve experiment")
+    assert lines[0].startswith("Run:") and lines[-9:-2] == lines[:7] and lines[-2].startswith("Approve experiment")
     assert approvals.is_approved(sha256)
 
 
@@ -363,7 +363,7 @@ def test_a_refusal_holds_with_all_labels_and_without_until_either_is_approved(tm
          "Would leave", "your images, updates"),
     ],
 )  # fmt: skip
-def test_the_five_lines_follow_the_experiment_and_the_policy(changes, site, heading, line):
+def test_the_lines_of_the_summary_follow_the_experiment_and_the_policy(changes, site, heading, line):
     made = federated(evaluate={"personal": False})
     made = type(made).model_validate(made.model_dump() | changes)
     request = ApprovalRequest(run="r", time="2026-01-01T00:00:00Z", experiment=made)

@@ -368,7 +368,7 @@ def test_site_list_and_check_know_an_enrolment_with_an_earlier_key_holder(coordi
     present = KeyHolder(coordinator.root / "keys" / DEFAULT_FOLDER).public_key()
     (coordinator.root / "coordinator/enrolled.yaml").write_text(EXPERIMENT.replace("west]", "absent]"))
     for key, is_told in ((present, False), ("0" * 64, True)):
-        announce_terms(url, "absent", SiteTerms(is_enrolled=True), key)
+        announce_terms(url, "absent", SiteTerms(policy={"protection": "none"}, threshold=2), key)
         for command in ("site list", "check enrolled.yaml --verbose"):
             assert ("quorate key-holder enrol absent" in coordinator.type(f"quorate {command}")) == is_told
     with client(url) as state:

@@ -83,7 +83,8 @@ def test_a_private_run_spends_the_budget_and_its_scores_stay_at_the_site(tmp_pat
     assert "accuracy" not in str([record.content for record in ledger_of(tmp_path / "north")])
     (own,) = own_scores(KeptResults(tmp_path / "north" / "private"))
     assert own["version"] == 2 and own["joint"] is not None
-    assert "epsilon 3 of 8 left" in sites.run("second", start_s=1, pause_s=1, **private).report.reason
+    assert "quorate approve" in sites.run("second", start_s=1, pause_s=1, **private).report.reason
+    assert "epsilon 3 of 8 left" in ledger_of(tmp_path / "north")[-1].content["message"]
 
 
 def test_without_a_site_the_command_says_where_to_go(tmp_path, monkeypatch):

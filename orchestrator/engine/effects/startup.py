@@ -160,6 +160,9 @@ class Startup(Effects):
                 raise too_few_owners(plan, clients)
 
     def _no_answer(self) -> RunFailed:
+        asking = {site for site, trouble in site_status.troubles(self.state).items() if trouble.kind == "approval"}
+        if sites := ", ".join(sorted(asking.intersection(task.site for task in self.missing))):
+            return RunFailed(f"no owner has approved the run at {sites}", hint="there: quorate approve")
         queues = "; ".join(self.context.runtime.bus.waiting(task.site) for task in self.missing)
         silent = ", ".join(task.site or "the pool" for task in self.missing)
         hint = "is a worker running, and does it serve that queue?"
