@@ -89,7 +89,7 @@ effect, unless that depends on your data, as with a `batch` above every owner's 
 - **Start with `logistic`,** which `quorate init` usually writes. This linear probe
   [reaches the accuracy of pooled data](photos.md) without tuning.
 - **Choose `fedclip`** to train the adapter of the FedCLIP paper. With few classes it is about as accurate.
-- **For [differential privacy](privacy.md),** add `privacy: {{epsilon: 3, unit: image}}`. That turns `logistic` into
+- **For [differential privacy](privacy.md),** add `privacy: {{epsilon: 8}}`. That turns `logistic` into
   `clipped_logistic`.
 - **To fine-tune the image encoder,** use [`lora`](lora.md). It needs GPUs.
 

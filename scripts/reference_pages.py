@@ -20,9 +20,9 @@ site. [Run a site](../sites.md) has examples.
 
 Only `data` is required. Paths are relative to the folder of this file.
 
-Give all workers of a site the same `private` folder, which also holds the ledger and the models. Otherwise they compare
-their data only by the number of files, and cannot work for runs with `logistic` or `start_from`. Each further worker
-also needs a copy of `.quorate/credentials.yaml`.
+Give all workers of a site the same `private` folder, which also holds the ledger and the models. Only the level `none`
+allows other folders, but such workers compare their data only by the number of files, and cannot work for runs with
+`logistic` or `start_from`. Each further worker also needs a copy of `.quorate/credentials.yaml`.
 
 Workers list the images when a run starts, and keep that list in `QUORATE_CACHE` for 30 days. Added images join the next
 run, and deleted ones are dropped from the next task.

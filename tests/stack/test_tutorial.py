@@ -1,8 +1,9 @@
-"""docs/tutorial.md, typed as it stands, on five network namespaces with a folder each.
+"""docs/tutorial.md, typed as it stands, on four network namespaces with a folder each.
 
-The coordinator has a certificate of its own, with 20 days left. The test adds a shorter deadline, fewer versions
-for the last two runs, and an undisturbed run beforehand. In the first run, south is cut off for ten deadlines, and the
-coordinator loses its power. In the second month the coordinator is restored from its backup, and renews too late.
+The coordinator has a certificate of its own, with 20 days left. The test adds a shorter deadline, and fewer versions
+for the last two runs. North has no terminal, so it confirms no classes. In the first run, south and east are cut off
+for ten deadlines, and the coordinator loses its power. In the second month the coordinator is restored from its backup,
+and renews too late.
 
 No machine reaches the Hugging Face hub. All but south have a miniature CLIP in their cache under the name of SigLIP,
 as if they had downloaded it.
@@ -36,13 +37,11 @@ from tests.support.own_certificate import issue
 pytestmark = [pytest.mark.stack, pytest.mark.timeout(2400)]
 DOCS = Path(__file__).parents[2] / "docs"
 SITES = ("north", "south", "east")
-READY = {"quorate up": "Ctrl-C stops all", "quorate join keys": "is connected", "quorate join": '"event": "ready"'}
+READY = {"quorate up": "Ctrl-C stops all", "quorate join": '"event": "ready"'}
 """Commands that keep running, and what they print when they are ready."""
-FORKED = re.compile(r"quorate (?!up|delete|join east|join keys)")
+FORKED = re.compile(r"quorate (?!up|delete|join east)")
 """These lines start as forks, which need not load torch. The others start in a shell."""
 DEADLINE_S = 12
-ALL_VERSIONS = " --set rounds.tolerance=0"
-"""The first run must last long enough to be disturbed in its rounds."""
 WITHIN_S = 400
 
 
@@ -128,11 +127,9 @@ def follow_part(title: str, machines: dict[str, Machine]) -> None:
     """Do what each block in a part of the tutorial says. The heading of its step says who types."""
     part = (DOCS / "tutorial.md").read_text().split(f"\n## {title}\n")[1].split("\n## ")[0]
     for section in part.split("\n### ")[1:]:
-        machine = machines[re.search("coordinator|north|south|east|key", section.lower())[0]]
-        for language, text in re.findall(r"^```(\w+)\n(.*?)^```$", section, flags=re.DOTALL | re.MULTILINE):
-            if language == "yaml":
-                (machine.folder / "site.yaml").write_text(text)
-            for line in text.splitlines() if language == "sh" else []:
+        machine = machines[re.search("coordinator|north|south|east", section.lower())[0]]
+        for text in re.findall(r"^```sh\n(.*?)^```$", section, flags=re.DOTALL | re.MULTILINE):
+            for line in text.splitlines():
                 follow(line.partition("  #")[0].strip(), machine, machines)
 
 
@@ -150,14 +147,13 @@ def follow(line: str, machine: Machine, machines: dict[str, Machine]) -> None:
             for each in machines.values():
                 each.wait()
             eventually(lambda: has_heard_all(coordinator), "the first event of each site has arrived", WITHIN_S)
-        case ["quorate", "submit", "joint.yaml"]:  # for comparison; the sites also load their libraries, which is slow
-            coordinator.type("quorate submit joint.yaml --name calm" + ALL_VERSIONS)
-            coordinator.type("quorate watch calm")
-            line += ALL_VERSIONS
         case ["quorate", "watch", "joint"]:
-            disturb(coordinator, machines["south"])
-        case ["quorate", "site", "remove", "east"]:
-            coordinator.type("quorate delete calm")  # the page does not know this run
+            disturb(coordinator, machines["south"], machines["east"])
+        case ["quorate", "approve", run]:
+            line += " --yes"
+            for owner in (machines["north"], machines["south"]):
+                eventually(lambda owner=owner: run in owner.type("quorate approve"), "the owner is asked", WITHIN_S)
+            machines["south"].type(line)
         case ["tar", *_]:
             coordinator.stop()
         case ["quorate", "up"]:
@@ -167,8 +163,7 @@ def follow(line: str, machine: Machine, machines: dict[str, Machine]) -> None:
             shutil.copytree(coordinator.folder / "weights", machines["south"].folder / "weights")
     if line.startswith("quorate submit"):
         line += f" --set rounds.deadline_s={DEADLINE_S}" if "joint.yaml" in line else " --set rounds.versions=2"
-        line += " --set rounds.quorum=2" if "photos.yaml" in line else ""  # or the faster site may begin alone
-    machine.type(line, status=1 if line == "quorate watch unmasked" else 0)
+    machine.type(line, status=2 if "privacy=null" in line else 0)
 
 
 def has_heard_all(coordinator: Machine) -> bool:
@@ -216,15 +211,16 @@ def fill_hub_cache(cache: Path) -> None:
     (folder / "preprocessor_config.json").write_text(json.dumps({"size": 32, "crop_size": 32}))
 
 
-def disturb(coordinator: Machine, south: Machine) -> None:
-    """Cut south off in the middle of the rounds. While the run waits for it, kill and restart the coordinator."""
+def disturb(coordinator: Machine, south: Machine, east: Machine) -> None:
+    """Cut two sites off in the middle of the rounds. While the run waits for them, kill and restart the coordinator."""
 
     def shows(command: str, pattern: str) -> bool:
         time.sleep(2)  # each look starts a process
         return re.search(pattern, coordinator.type(command)) is not None
 
-    eventually(lambda: "[joint:v2-south" in south.log, "the rounds have begun", WITHIN_S)
-    south.host.plug(is_in=False)
+    eventually(lambda: re.search(r"\[joint:v[1-9]\d*-south", south.log), "the rounds have begun", WITHIN_S)
+    for site in (south, east):
+        site.host.plug(is_in=False)
     cut_at = time.monotonic()
     eventually(lambda: shows("quorate site list", r"south +offline"), "south is offline", WITHIN_S)
     eventually(lambda: shows("quorate runs", r"paused[\s\S]*south"), "the run pauses", WITHIN_S)
@@ -237,7 +233,8 @@ def disturb(coordinator: Machine, south: Machine) -> None:
     assert (coordinator.folder / ".quorate/up/env").read_text() == settings
     time.sleep(max(0.0, cut_at + 10 * DEADLINE_S - time.monotonic()))
     assert not (coordinator.folder / "runs/joint/report.json").exists()
-    south.host.plug(is_in=True)
+    for site in (south, east):
+        site.host.plug(is_in=True)
 
 
 def kill_all(host: Host) -> None:
@@ -256,7 +253,7 @@ def machines(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Mac
     """The machines at the end of the first page."""
     needed(valkey(), "Valkey"), needed(s3_program(), "MinIO"), needs_haproxy()
     root = tmp_path_factory.mktemp("tutorial")
-    with network("coordinator", (*SITES, "key")) as hosts:
+    with network("coordinator", SITES) as hosts:
         found = {name: Machine(host, root / name) for name, host in hosts.items()}
         try:
             for machine in found.values():
@@ -272,7 +269,7 @@ def machines(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Mac
 
 def test_only_the_coordinator_opens_a_port(machines: dict[str, Machine]) -> None:
     listening = {name: machine.host.listening() for name, machine in machines.items()}
-    assert listening == {"coordinator": ["0.0.0.0:8443"], "north": [], "south": [], "east": [], "key": []}
+    assert listening == {"coordinator": ["0.0.0.0:8443"], "north": [], "south": [], "east": []}
 
 
 def test_the_operator_sees_the_sites(machines: dict[str, Machine]) -> None:
@@ -283,30 +280,35 @@ def test_the_operator_sees_the_sites(machines: dict[str, Machine]) -> None:
     assert "is online" in machines["south"].type("quorate join --health")
 
 
-def test_the_disturbed_run_ends_with_the_bytes_of_an_undisturbed_one(machines: dict[str, Machine]) -> None:
+def ledger(site: Machine) -> dict[str, dict]:
+    return {row["run"]: row for row in json.loads(site.type("quorate ledger --json"))}
+
+
+def test_the_disturbed_run_makes_all_versions_and_charges_no_site_twice(machines: dict[str, Machine]) -> None:
     coordinator = machines["coordinator"]
-    disturbed, calm = coordinator.report("joint"), coordinator.report("calm")
-    assert (disturbed["status"], disturbed["version"]) == ("finished", 20)
-    assert disturbed["adapter_sha256"] == calm["adapter_sha256"]
+    report = coordinator.report("joint")
+    assert (report["status"], report["version"], report["levels"]) == ("finished", 20, dict.fromkeys(SITES, "noise"))
     assert "none missing (finished)" in coordinator.type("quorate audit joint")
     assert "paused" in {event["event"] for event in coordinator.events("joint")}
-    assert "tent" in coordinator.type("quorate predict joint ../north/images/owner-1/test/tent --version 10")
-    assert "masked" in coordinator.said["quorate watch joint"]
-    assert machines["key"].log.count("masks summed") >= 40
+    assert "%" in coordinator.type("quorate predict joint ../north/images/cartoon/boat --version 10")
+    assert "epsilon 8 of 8" in coordinator.said["quorate watch joint"]
+    for site in SITES:
+        spent = re.search(r"all runs with privacy: ([\d.]+) of 16", machines[site].type("quorate ledger"))
+        assert 0 < float(spent[1]) <= 8
 
 
-def test_the_policy_of_east_stops_the_run_without_masks(machines: dict[str, Machine]) -> None:
-    coordinator = machines["coordinator"]
-    assert re.search(r"east.*mask", coordinator.said["quorate watch unmasked"], re.DOTALL)
-    assert not [e for e in coordinator.events("unmasked") if e["event"] == "accepted"]
-    assert "unmasked" in machines["east"].type("quorate ledger")
+def test_the_run_without_noise_is_refused_before_any_site_is_asked(machines: dict[str, Machine]) -> None:
+    (said,) = (text for line, text in machines["coordinator"].said.items() if "privacy=null" in line)
+    assert re.search(r"east, north, south.*differential privacy", said, re.DOTALL)
+    assert "plain" not in ledger(machines["east"])
 
 
 def test_a_site_has_its_ledger_and_the_model_and_nothing_about_the_others(machines: dict[str, Machine]) -> None:
     north = machines["north"]
     said = "".join(north.said.values())
-    assert re.search(r"^joint +logistic", north.said["quorate ledger"], re.MULTILINE)
-    assert re.search(r"^images/owner-1/test/tent/\S+\.png  \w", said, flags=re.MULTILINE)
+    assert re.search(r"^joint +clipped_logistic +noise", north.said["quorate ledger"], re.MULTILINE)
+    assert re.search(r"^images/cartoon/boat/\S+\.png  \w", said, flags=re.MULTILINE)
+    assert "personal model of north" in said
     assert (north.folder / "exported/adapter.pt2").exists()
     assert "south" not in said
 
@@ -319,15 +321,18 @@ def later(machines: dict[str, Machine]) -> dict[str, Machine]:
     return machines
 
 
-def test_the_second_run_has_the_new_images_and_is_compared_with_the_first(later: dict[str, Machine]) -> None:
+def test_the_second_run_starts_from_the_first_and_is_compared_with_it(later: dict[str, Machine]) -> None:
     said = later["coordinator"].said
-    before, after = (
-        int(re.search(r"3 owners with ([\d,]+) images", said[f"quorate watch {run}"])[1].replace(",", ""))
-        for run in ("calm", "february")
-    )
-    assert after - before == len(list((later["north"].folder / "images/owner-4").rglob("*.png"))) > 0
-    assert "Against the earlier model" in said["quorate watch february"]
-    assert "the test images differ" in said["quorate compare joint february"]
+    assert len(list((later["north"].folder / "images/cartoon").rglob("*.png"))) == 12 * 120
+    assert "starting with version 20 of run joint" in said["quorate watch february"]
+    assert "3 owners, 12 classes" in said["quorate watch february"]
+    assert "from noisy counts" in said["quorate compare joint february"]
+
+
+def test_only_the_fourth_run_exceeds_the_budget(later: dict[str, Machine]) -> None:
+    north = later["north"]
+    assert "all runs spend up to" in " ".join(north.said["quorate approve photos --yes"].split())
+    assert [run for run, row in ledger(north).items() if row["refusal"]] == ["photos"]
 
 
 def test_a_removed_site_says_so_and_stops(later: dict[str, Machine]) -> None:
@@ -344,7 +349,7 @@ def test_no_run_is_left_that_has_learned_from_east(later: dict[str, Machine]) ->
     assert [run["run"] for run in json.loads(coordinator.type("quorate runs --json"))] == ["march", "photos"]
     assert sorted(coordinator.report("march")["ledger"]) == ["north", "south"]
     assert not re.search(r"^(joint|february) ", north.type("quorate runs"), re.MULTILINE)
-    assert re.search(r"^february +logistic", north.type("quorate ledger"), re.MULTILINE)
+    assert re.search(r"^february +clipped_logistic", north.type("quorate ledger"), re.MULTILINE)
 
 
 def test_the_end_of_the_certificate_is_announced_and_sites_outlast_it(later: dict[str, Machine]) -> None:
