@@ -62,11 +62,12 @@ def test_a_paused_run_ends_with_its_last_version_and_the_scores_of_the_others(ti
 def test_a_run_ends_before_it_pauses_and_continues_when_the_site_is_invited_again(ticking):
     ticking.troubles = [Work("south", "train", 1, seconds=15)]
     ticking.removed = {"south": 5}
-    outcome = ticking.run(experiment(**MASKED))
+    rounds = ROUNDS | {"keep_sums": True}
+    outcome = ticking.run(experiment(**MASKED, rounds=rounds))
     assert_ends_with(outcome, 1, "south", by=5)
     ticking.removed = {}
     ticking.troubles = []
-    longer = plan(experiment(**MASKED, rounds=ROUNDS | {"retries": 4}))
+    longer = plan(experiment(**MASKED, rounds=rounds | {"retries": 4}))
     continued = execute(longer, ticking.runtime(), "r", lambda _: None)  # an audit needs the ids of a real stream
     assert (continued.report.status, continued.report.version) == ("finished", 4)
 
