@@ -71,7 +71,8 @@ class Plan:
     @property
     def least(self) -> int:
         """The fewest clients whose updates make a version, even if fewer could be asked."""
-        if self.experiment.is_protected:
+        has_private_variants = self.experiment.has_only_noise and self.method.traits.groups  # one may have one owner
+        if self.experiment.is_protected and not has_private_variants:
             return max(self.experiment.rounds.floor, self.aggregator.least)
         return self.aggregator.least
 

@@ -8,8 +8,9 @@ import pytest
 from quorate.schemas.errors import Conflicts
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.ledger import Ledger
+from tests.support.embedded import run
 from tests.support.site_federation import DOMAINS, Federation, ledger_of
-from tests.support.toys import COLOURS, paint
+from tests.support.toys import COLOURS, experiment, paint
 
 NAMES = dict(zip(COLOURS, ("two", "three", "one"), strict=True))
 """The toy backbone knows nothing of these classes."""
@@ -60,6 +61,14 @@ def test_a_method_learns_at_default_sites(name: str, tmp_path: Path) -> None:
     before, after = (fmean(accuracy_at(site, version) for site in sites) for version in (0, report.version))
     assert before < 0.6
     assert after > 0.85
+
+
+@pytest.mark.slow
+def test_a_variant_may_have_fewer_owners_than_the_floor(tmp_path: Path) -> None:
+    data = {"params": {"root": str(paint(tmp_path / "images"))}, "partition": "by_domain"}
+    made = experiment(data=data, sites=None, method="user_centric", privacy={"epsilon": 8}, rounds={"versions": 8})
+    report = run(made, tmp_path).report
+    assert (made.rounds.floor, report.status, report.version) == (2, "finished", 8)
 
 
 @pytest.mark.parametrize(
