@@ -16,7 +16,7 @@ from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.ledger import Ledger
 from tests.support.embedded import ignore, run
 from tests.support.four_sites import FOUR, images, joint
-from tests.support.hospitals import Trouble
+from tests.support.hospitals import BACKBONE, Trouble
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.ticking import Crash, Work, ticking
 from tests.support.worker_bench import CLASSES
@@ -27,9 +27,9 @@ VERSIONS = 10
 SLOW_S = 6.0
 
 
-def private(sites=FOUR, rounds=None, **changes):
+def private(sites=FOUR, rounds=None, method="logistic", **changes):
     rounds = {"versions": VERSIONS} | (rounds or {})
-    return joint(sites=sites, method="logistic", privacy={"epsilon": 8}, rounds=rounds, **changes)
+    return joint(sites=sites, method=method, privacy={"epsilon": 8}, rounds=rounds, **changes)
 
 
 @pytest.fixture
@@ -82,6 +82,16 @@ def test_a_slow_site_counts_in_round_1_and_in_every_second_version_without_holdi
     closed_at = [event.at for event in outcome.events if event.event == "closed"]
     assert closed_at[3] - closed_at[2] == pytest.approx(1 + private().rounds.grace_s)  # it is known to be slow
     assert spent(sites, "south") < spent(sites, "north") == pytest.approx(8, abs=1e-3)
+
+
+@pytest.mark.slow
+def test_a_slow_site_is_in_every_opening_round_of_noisy_steps_and_loses_no_update(sites):
+    sites.seconds = dict.fromkeys(FOUR, 1.0) | {"south": SLOW_S}
+    made = private(method="fedavg", model={"backbone": BACKBONE, "standardise": True}, rounds={"versions": 20})
+    opening, outcome = plan(made).method.rounds, sites.run(made)
+    has_counted = ["south" in owners for owners in members(outcome)]
+    assert opening > 1 and all(has_counted[:opening]) and 20 > sum(has_counted) > 10
+    assert outcome.report.ledger["south"].asked == sum(has_counted) and outcome.report.noisy_scores
 
 
 @pytest.mark.slow

@@ -82,7 +82,7 @@ def _why_all_are_needed(state: RunState) -> Reason | None:
         return Reason.NEW_SUM
     if state.rules.begins_with_moments and state.is_first_round:
         return Reason.MOMENTS
-    if state.rules.experiment.has_only_noise and state.is_first_round:
+    if state.rules.experiment.has_only_noise and state.version < max(1, state.rules.moment_rounds):
         return Reason.BUDGET
     if _would_expose_first_share(state):
         return Reason.FIRST_SHARE
