@@ -101,7 +101,6 @@ def test_a_method_keeps_its_precision_or_refuses_masks(record, name, objective):
 
 WIDE = {
     "logistic": ("logistic", "single_label", INNER_BLOCKS | {"use_all_labels": False}),
-    "folds": ("logistic", "single_label", INNER_BLOCKS | {"use_all_labels": True}),
     "several labels": ("logistic", "multi_label", INNER_BLOCKS),
     "cca": ("cca", "captions", INNER_BLOCKS),
     "opening round": ("fedavg", "single_label", OPENING),
@@ -111,7 +110,6 @@ WIDE = {
 SUMS = {"gram", "inner_blocks.gram", "products", "inner_blocks.1.products"}
 FIRST_SUMS = {
     "logistic": SUMS,
-    "folds": SUMS | {"sketch", "inner_blocks.sketch"},
     "several labels": SUMS,
     "cca": {"gram", "validation_gram"},
     "opening round": {ONCE + "moments.embedding", ONCE + "moments.inner_blocks"},

@@ -174,7 +174,7 @@ def test_the_card_says_whether_numbers_per_class_were_reported(per_class: bool) 
 def test_the_card_has_the_epsilon_of_a_site_with_four_clients_and_that_of_other_images() -> None:
     described = event("described", clients={f"clinic.client-{i}": SPLIT for i in range(4)}, held_out=[])
     card = told(event("started", experiment={"sites": ["clinic"]}), described)
-    spent = Budget.of(Privacy(epsilon=8, participations=1)).spent(1, 0.1)
+    spent = Budget.of(Privacy(epsilon=8, unit="client", participations=1)).spent(1, 0.1)
     page = model_card.write(dataclasses.replace(card, report=card.report.model_copy(update={"privacy": spent})))
     # With mu = k / 0.6002: Phi(mu / 2 - eps / mu) - e^eps Phi(-mu / 2 - eps / mu) = 1e-5 at 19.1 (k 2) and 49.9 (k 4).
     assert "each owner: epsilon 8 " in page and "epsilon is at most 19.1" in page

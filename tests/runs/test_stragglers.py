@@ -355,7 +355,7 @@ def test_a_paused_run_takes_a_lower_floor_unless_its_masks_rest_on_it(images, tm
         (WAITING, 3, {"method": "fedclip"}, (3, 2, 2)),
         (WAITING, 3, {"method": "fedclip", "aggregator": "median"}, (3, 3, 3)),
         (SETTLING, 3, {"secure_aggregation": True}, (3, 3, 3)),
-        (WAITING, 3, {"privacy": {"epsilon": 3, "unit": "image"}}, (3, 3, 2)),
+        (WAITING, 3, {"privacy": {"epsilon": 3, "unit": "image"}}, (3, 2, 2)),
         (SETTLING | {"floor": 3}, 3, {}, (3, 3, 3)),
         (SETTLING | {"floor": 1}, 3, {}, (3, 2, 1)),
         (WAITING, 5, {"method": "fedclip", "secure_aggregation": True}, (5, 4, 3)),

@@ -111,11 +111,11 @@ def test_a_task_that_has_stopped_after_the_last_version_is_neither_lost_nor_sent
     assert [task.kind for task in sites.withdrawn] == ["train"] and not events(outcome.events, "lost", "resent")
 
 
-def test_a_finished_run_leaves_an_absent_site_only_the_task_that_brings_its_model(images, tmp_path):
+def test_a_finished_run_leaves_an_absent_site_only_the_tasks_that_bring_its_model(images, tmp_path):
     sites = Withdrawing(tmp_path, images, [Trouble("south", "train", 1, inf)])
     sites.run(joint(versions=2))
     left = {task.task_id for task, _ in sites.queues["south"]} - {task.task_id for task in sites.withdrawn}
-    assert left == {"v2-evaluate-south"} and "train" in {task.kind for task in sites.withdrawn}
+    assert left == {"v2-evaluate-south", "v2-deliver-south"} and "train" in {task.kind for task in sites.withdrawn}
 
 
 @pytest.mark.parametrize("kind", ["describe", "train"])
@@ -200,7 +200,7 @@ def test_a_site_stops_without_an_answer_and_records_one_line(waiting, tmp_path, 
     assert (worker.stopped, worker.fault) == (reason, None)
     assert stored(tmp_path) == before
     (line,) = list(ledger.records(print))[lines:]
-    assert heading(line).endswith(f"v0 train       stopped: {reason}")
+    assert heading(line).endswith(f"v0 train       none  stopped: {reason}")
     assert [run.state for run in open_runs(tmp_path / "south")] == [state]
     activity.check()  # the next task is not stopped
 
