@@ -65,8 +65,9 @@ def test_a_method_learns_at_default_sites(name: str, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_a_variant_may_have_fewer_owners_than_the_floor(tmp_path: Path) -> None:
-    data = {"params": {"root": str(paint(tmp_path / "images"))}, "partition": "by_domain"}
-    made = experiment(data=data, sites=None, method="user_centric", privacy={"epsilon": 8}, rounds={"versions": 8})
+    data = {"params": {"root": str(paint(tmp_path / "images"))}, "partition": {"name": "by_domain"}}
+    method = {"name": "user_centric"}
+    made = experiment(data=data, sites=None, method=method, privacy={"epsilon": 8}, rounds={"versions": 8})
     report = run(made, tmp_path).report
     assert (made.rounds.floor, report.status, report.version) == (2, "finished", 8)
 
