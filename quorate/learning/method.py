@@ -86,6 +86,8 @@ class Traits:
     incoming model is. `merge` gets the plain sum of the updates in float64. Privacy per image or group relies on it.
     noisy_steps: if an owner has `Client.noise`, its images reach its update, weight and metrics only through that, and
     never through private state. The update is then private by itself. A subclass has this only if it states `traits`.
+    noisy_state: the images reach its private state only through `Client.noise` too. Otherwise sites send no noisy
+    scores of its personal models, because one training image could change all their answers.
     inner_blocks: it uses the statistics of `model.inner_blocks`. A feature is then the embedding followed by the
     vectors of `Setting.statistics`, each scaled to length 1. See INNER for the names of its tensors.
     cross_validates: with `use_all_labels` it gets `Client.folds`, and has the models of `Method.without`.
@@ -121,6 +123,7 @@ class Traits:
     once: tuple[str, ...] = ()
     clips: bool = False
     noisy_steps: bool = False
+    noisy_state: bool = False
     inner_blocks: bool = False
     cross_validates: bool = False
     fast_server_lr: float | None = None

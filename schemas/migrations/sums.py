@@ -15,12 +15,16 @@ REPEATED_CONSTANTS = "masked updates that repeat the owners' constants"
 SPLIT_SUMS = "masked sums of split numbers"
 MASKED_FOLDS = "masked sums of folds"
 SERVER_NOISE = "noise that the coordinator adds"
+_IDLE = (("unit", "image"), ("accounting", "sum"))
+"""The former defaults, which a policy without `epsilon` could spell out."""
 
 
 def policy(values: Any) -> Any:
     """Return a site's `Policy` without the keys that a level covers. A site.yaml may have them too."""
     if isinstance(values, dict) and values.get("same_members") not in (None, False):
         values = values | {"masks": values["same_members"]}
+    if isinstance(values, dict) and values.get("epsilon") is None and "protection" not in values:
+        values = {key: value for key, value in values.items() if (key, value) not in _IDLE}
     return without(values, "split_numbers", "same_members", "share_lone_labels")
 
 

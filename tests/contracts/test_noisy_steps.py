@@ -105,6 +105,7 @@ def test_with_the_same_noisy_sums_other_images_give_the_same_updates(case: tuple
     for (_, a), (_, b) in zip(ours, theirs, strict=True):
         assert (fingerprint(a.tensors), a.weight, a.metrics) == (fingerprint(b.tensors), b.weight, b.metrics)
         assert {k: t.shape for k, t in a.private.items()} == {k: t.shape for k, t in b.private.items()}
+        assert not method.traits.noisy_state or fingerprint(a.private) == fingerprint(b.private)
     assert norm(ours[-1][1].tensors) > 0
 
 

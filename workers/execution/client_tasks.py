@@ -54,7 +54,7 @@ from quorate.workers.execution.resources import concatenate, select
 from quorate.workers.execution.task_inputs import TaskInputs
 from quorate.workers.execution.unsent_update import UnsentUpdate
 from quorate.workers.governance.gate import Gate
-from quorate.workers.privacy import coarse_plugins
+from quorate.workers.privacy import choice, coarse_plugins
 from quorate.workers.privacy.answers import Answers, scope_of
 from quorate.workers.privacy.noisy_counts import ExactCounts, weights_of_test_images
 from quorate.workers.privacy.noisy_training import Mask, NoisyUpdate, noisy_update
@@ -99,6 +99,8 @@ class ClientTask(TaskInputs):
             raise Refused("a private run keeps whole tasks")
         if self.task.stacked and self.resources.site:  # a stack would pass by the site's protections
             raise Refused("a site uploads each update by itself")
+        if self.resources.site and experiment.unit_privacy and len(self.task.clients) > 1:
+            raise Refused("with noise a site is one owner")
         if self.gate:
             self.gate.admit_sum(self.sent, self.method, self.all_training_owners)
         form = self.method.form(self.incoming)
@@ -176,7 +178,8 @@ class ClientTask(TaskInputs):
 
     def _noisy_update(self, ready: Ready) -> Update | Exception:
         try:
-            return noisy_update(self.method, ready.client, self.task, self._answers(ready.slot))
+            before_draw = self.gate.admit_draw if self.gate else lambda: None
+            return noisy_update(self.method, ready.client, self.task, self._answers(ready.slot), before_draw)
         except Exception as e:  # the other clients must still be trained
             return e
 
@@ -357,13 +360,16 @@ class ClientTask(TaskInputs):
         site, privacy = self.resources.site, self.setting.experiment.unit_privacy
         if not (site and privacy):
             return None
+        choice.bind(site.data.private, self.task.run, self.sent)
         contents = training_hash(self.owner(slot))
-        return Answers(site.data.private, self.task.run, slot.client, privacy, contents, scope_of(self.setting))
+        answers = Answers(site.data.private, self.task.run, slot.client, privacy, contents, scope_of(self.setting))
+        return replace(answers, on_answer=self.gate.expect_update) if self.gate else answers
 
     def _noisy_counts(self, slot: ClientSlot, found: Evaluation) -> NoisyCounts | None:
         """What a site tells of the last version, with `evaluate.noisy_scores`."""
         experiment = self.setting.experiment
-        is_due = experiment.evaluate.noisy_scores and self.has_last_version
+        has_exact_model = self.method.has_personal_models and not self.method.traits.noisy_state
+        is_due = experiment.evaluate.noisy_scores and self.has_last_version and not has_exact_model
         answers = self._answers(slot) if is_due else None
         if not (self.gate and found.zero_shot and answers and answers.has_same_data()):
             return None

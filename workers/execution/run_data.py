@@ -31,7 +31,8 @@ from quorate.workers.governance import refusals
 from quorate.workers.governance.approvals import as_agreed
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.rare_images import without_rare_images
-from quorate.workers.privacy.usable_images import Usable, images_of_one_owner, require_same_choice
+from quorate.workers.privacy import choice
+from quorate.workers.privacy.usable_images import Usable, images_of_one_owner
 from quorate.workers.privacy.weak_units import Promise, WeakUnits
 
 log = structlog.get_logger()
@@ -52,6 +53,8 @@ class RunData:
         if site and privacy and setting.experiment.evaluate.all_images:
             hint = "send its owner an export, to run `quorate evaluate` there"
             raise Refused("privacy per image or group does not cover scores on all images", hint=hint)
+        if site and privacy:
+            choice.require_same(site.data.private, run, setting)
         secret = int.from_bytes(site_secret(site.data.private)) if site and privacy else 0
         splitter = ScoringSplitter if setting.experiment.evaluate.all_images else Splitter
         agreed = as_agreed(setting.experiment, site.data) if site else setting.experiment
@@ -68,7 +71,8 @@ class RunData:
     def owners_key(self) -> str:
         """The same for all tasks that have the same owners. Until a run has agreed, its folds are only a draft."""
         is_draft = self._splitter.cross_validates and not self._setting.fingerprint
-        return f"{self.key} {self._splitter.uses_all_labels} {is_draft} {self._usable}"
+        chosen = self._usable and (self._usable, choice.choice_of(self._setting)["start"])
+        return f"{self.key} {self._splitter.uses_all_labels} {is_draft} {chosen}"
 
     def list_id(self) -> FileId:
         """Changes when a run of this name begins anew."""
@@ -148,8 +152,6 @@ class RunData:
             check_units(self._setting.experiment, owners)
             return
         refusals.raise_first(refusals.of_unit(site.policy, privacy, has_patients=any(images.groups)))
-        if self._setting.fingerprint:
-            require_same_choice(site.private, self._run, self._setting)
         self._usable.note(images)
 
     def list_again(self, check: Callable[[Images, Owners], None]) -> None:

@@ -5,6 +5,7 @@ through `Gate.allowed_part` first, and the label of each update through the same
 """
 
 import json
+import secrets
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from functools import partial
@@ -65,6 +66,7 @@ class Gate:
         self._facts: dict[str, Any] = {}
         self._admitted: Experiment | None = None
         self._sum: MaskedSum | None = None
+        self._unpaid: dict[str, object] = {}  # the charge for noisy numbers that no line has yet
         self._labelled: set[str] = set()  # the metrics that have left in the labels of this task's updates
         if task:
             self._facts = {"run": task.run, "task_id": task.task_id, "kind": task.kind, "version": task.base}
@@ -114,6 +116,19 @@ class Gate:
         if self._sums:
             self._sum = self._sums.admit(self._task, setting, method, _training(owners()))
 
+    def admit_draw(self) -> None:
+        """Check that the run can pay for noisy steps, before any is taken. Raises Refused.
+
+        Whether they fail depends on their noisy numbers, so a failure costs as much as the update.
+        """
+        charge = self._charge(secrets.token_hex(32))
+        self._check_release(self._line("failure", NOWHERE, b"", **charge))
+        self._unpaid = charge
+
+    def expect_update(self) -> None:
+        """Likewise charge a failure to encode or mask an answer. Its numbers are on record, so it counts once."""
+        self._unpaid = self._unpaid or self._charge(self._task.question)
+
     def allowed_part(self, message: Message) -> Message:
         """The part of a message about the current task that may leave."""
         experiment = self._admitted.model_dump(mode="json") if self._admitted else {}
@@ -133,6 +148,7 @@ class Gate:
         charge = {"epsilon": epsilon, "masked_sum": self._sum, **self._release_in(data)}
         record = self._line(what, key, data, content=label, masked=tensors == MASKED_TENSORS, **charge)
         self._ledger.append(record, partial(self._check_update, record))  # another run may have been faster
+        self._unpaid = {}
         self.sent.append(record)
         self._labelled.update(json.loads(label.get("metrics", "{}")))
 
@@ -167,7 +183,9 @@ class Gate:
             content = json.loads(body)
             what: Sent = "answer" if author == "manifest" else "refusal" if content.get("refused") else "failure"
             self._facts |= {"run": run, "task_id": content.get("task_id", "")}
-            self._record(what, "stream", data, content=content)
+            is_charged = self.site.policy.epsilon and content.get("code") == "client"  # the machine causes all others
+            charge = self._unpaid if is_charged else {}
+            self._record(what, "stream", data, content=content, **charge)
         return self._stream.append(run, author, body)
 
     def record_stop(self, reason: str) -> None:
@@ -191,14 +209,20 @@ class Gate:
         return self._facts["run"], self._facts["experiment"]
 
     def _release_in(self, update: bytes) -> dict[str, object]:
-        """The noise and the id of an update with privacy per unit. A repeat has the same question and numbers."""
-        task, privacy = self._task, self._experiment.unit_privacy
-        if not (privacy and task.protection):
+        """The charge for an update with privacy per unit. A repeat has the same question and numbers."""
+        if not self._experiment.unit_privacy:
             return {}
         tensors = safetensors.deserialize(update)  # type: ignore[no-untyped-call, unused-ignore]
         numbers = {name: digest(t["data"]) for name, t in tensors if name != "sealed_seed"}
-        release = digest(canonical([task.question, numbers]))
-        return {"delta": privacy.delta, "noise_multiplier": task.protection.noise_multiplier, "release": release}
+        return self._charge(digest(canonical([self._task.question, numbers])))
+
+    def _charge(self, release: str) -> dict[str, object]:
+        """The fields of a line that spends the noise of this task; none without privacy per unit."""
+        privacy, protection = self._experiment.unit_privacy, self._task.protection
+        if not (privacy and protection and protection.noise_multiplier):
+            return {}
+        noise = {"noise_multiplier": protection.noise_multiplier, "release": release}
+        return {"epsilon": privacy.epsilon, "delta": privacy.delta, **noise}
 
     def _check_update(self, record: SentRecord) -> None:
         self._check_budget(self._experiment)
@@ -206,8 +230,11 @@ class Gate:
             if not (record.masked and record.masked_sum):
                 raise Refused("this site has not admitted the sum that the update is for")
             self._sums.confirm(record.run, self._experiment, record.masked_sum)
-        policy = self.site.policy
-        if policy.epsilon and policy.accounting == "exact" and (privacy := self._experiment.privacy):
+        if self.site.policy.accounting == "exact":
+            self._check_release(record)
+
+    def _check_release(self, record: SentRecord) -> None:
+        if self.site.policy.epsilon and (privacy := self._experiment.privacy):
             refusals.raise_first(refusals.of_release(self._ledger.spending(), record, privacy))
 
     def _check_budget(self, experiment: Experiment) -> None:

@@ -142,7 +142,7 @@ def of_counts(
 def of_validation_sums(policy: Policy, owners: Iterable["Owner"]) -> Iterator[Refused]:
     """The rule for a method that sums a fifth of an owner's training images in the place of validation images."""
     fifths = (len(own.parts.train) / 5 for own in owners if not len(own.parts.val))
-    if policy.smallest_count > 1 and any(map(policy.is_too_few, fifths)):
+    if policy.smallest_count > 1 and policy.level != "noise" and any(map(policy.is_too_few, fifths)):
         yield Refused(f"this site sends no sum of fewer than {policy.smallest_count} images", hint="use method fedavg")
 
 

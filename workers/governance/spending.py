@@ -79,7 +79,7 @@ class Spending:
         run.epsilon = record.epsilon
         if not record.noise_multiplier:
             run.is_charged_whole = True
-        elif record.what == "update":
+        elif record.what == "update" or record.kind == "train":  # a failure after noisy steps is charged too
             run.updates[record.release], run.last = record.cost, record
         else:
             run.scores[record.release] = record

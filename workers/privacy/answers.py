@@ -38,6 +38,7 @@ class Answers:
 
     private: the site's private folder. contents: a hash of the client's training data, which stays there.
     scope: what the answers depend on besides their questions, from `scope_of`.
+    on_answer: is called whenever an answer is handed out.
     """
 
     private: Path
@@ -46,6 +47,7 @@ class Answers:
     budget: Privacy
     contents: str
     scope: str
+    on_answer: Callable[[], None] = lambda: None
 
     def once(self, question: str, noise_multiplier: float, make: Callable[[], Tensors]) -> Tensors:
         """The earlier answer to the question, or else a new one with this noise. Raises Refused, StoreError."""
@@ -61,6 +63,7 @@ class Answers:
             answer = make()
             row = (*own, question, self.contents, noise_multiplier, pack(answer))
             db.execute("INSERT INTO answers VALUES (?, ?, ?, ?, ?, ?)", row)
+        self.on_answer()
         return answer
 
     def earlier(self, question: str) -> Tensors | None:
@@ -82,6 +85,7 @@ class Answers:
     def _repeated(self, contents: str, data: bytes) -> Tensors:
         if contents != self.contents:
             raise Refused(f"this site has answered this task of run {self.run} with other data", hint=NEW_NAME)
+        self.on_answer()
         return unpack(data)
 
     def _check_new_run(self) -> None:

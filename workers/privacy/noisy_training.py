@@ -5,6 +5,7 @@ draws no noise. Codecs, transforms and masks come afterwards, and cannot add to 
 """
 
 import secrets
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Self
 
@@ -35,11 +36,14 @@ class NoisyUpdate(Update):
         return cls(below(SENT, record), float(record[WEIGHT]), private=below(KEPT, record), seed=seed)
 
 
-def noisy_update(method: Method, client: Client, task: Task, answers: Answers | None) -> NoisyUpdate:
+def noisy_update(
+    method: Method, client: Client, task: Task, answers: Answers | None, before_draw: Callable[[], None]
+) -> NoisyUpdate:
     """Return the owner's answer to a task. answers: those of a site. Raises Refused, StoreError."""
     multiplier = task.protection.noise_multiplier if task.protection else 0.0
     if answers and (earlier := answers.earlier(task.question)):
         return NoisyUpdate.of(earlier)
+    before_draw()
     record = _record(method.train(with_noise(client, multiplier)))  # it may take long, so it holds no lock
     return NoisyUpdate.of(answers.once(task.question, multiplier, lambda: record) if answers else record)
 

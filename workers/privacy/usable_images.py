@@ -4,7 +4,6 @@ An error would tell the run of a single image. So the site leaves out what it ca
 """
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Self
@@ -16,9 +15,7 @@ from quorate.data.image_contents import with_contents
 from quorate.data.images import Images, Mask
 from quorate.data.splitting.owners import Owner, read_images
 from quorate.data.thumbnails import Thumbnails
-from quorate.infra.disk.files import move_once, store_errors, write_whole
-from quorate.schemas.base import canonical
-from quorate.schemas.errors import DataError, Refused
+from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data, Setting, SiteData
 from quorate.schemas.names import unknown_names
 
@@ -48,22 +45,6 @@ def _readable(data: Data, cache: Path) -> Images:
     is_readable = np.array([content in decoded for content in images.contents])
     damaged = (images.paths[i] for i in np.flatnonzero(~is_readable).tolist())
     return replace(images.keeping(np.flatnonzero(is_readable)), skipped=(*images.skipped, *damaged))
-
-
-def require_same_choice(private: Path, run: str, setting: Setting) -> None:
-    """Raise Refused if the run asks for other images than before. Raises StoreError.
-
-    `Answers` would refuse that too, but only if the site has such an image, and so give it away.
-    """
-    experiment = setting.experiment
-    asked = canonical([setting.classes, experiment.privacy and experiment.privacy.unit, experiment.use_all_labels])
-    path = private / ".splits" / f"{run}.choice"
-    with store_errors("the record of the split"):
-        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        with suppress(FileExistsError):
-            write_whole(path, asked, move_once)
-        if path.read_bytes() != asked:
-            raise Refused(f"run {run} had other classes, units or parts at this site", hint="use another run name")
 
 
 @dataclass(frozen=True)

@@ -109,9 +109,9 @@ class Splitter:
         """As `guess`, for an earlier run.
 
         Without the models of its folds, these test nothing. If they had as many images as they would have here, the
-        model counts as having learned from these very images.
+        model counts as having learned from these very images. A private run must not depend on such a number.
         """
-        if earlier.images_in_folds and not earlier.has_folds:
+        if earlier.images_in_folds and not (earlier.has_folds or self.independent):
             folded = replace(self, seed=earlier.seed, uses_all_labels=True, independent=False)
             record = folded.guess(images)
             owners = folded.owners(images, record).clients.values()

@@ -66,7 +66,9 @@ class FedMD(SeveralAdapters):
         trains_shared=False,
         training_only=("drawn", "learnt", "scores", "round"),
     )
-    traits = Traits(needs_public=True, lossy=False, aggregates=False, standardised=True, noisy_steps=True)
+    traits = Traits(
+        needs_public=True, lossy=False, aggregates=False, standardised=True, noisy_steps=True, noisy_state=True
+    )
 
     class Params(AdaptersOfClients):
         """The adapters, each with the parameters of `fedavg` and its `clients`, and what is exchanged.

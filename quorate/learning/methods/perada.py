@@ -56,7 +56,7 @@ class PerAda(PenalisedTraining):
         "the pull has no factor 1/2, like the released code",
         "in the unit `step`, the pull has the weight 0.1 pull / lr, and is applied after each step",
         "late updates are discounted, but all teachers have equal weight, whichever version they started from",
-        "with privacy, the personal adapter gets no noise, because nothing of it reaches an update",
+        "with privacy, the personal adapter gets no noise, so sites keep its scores",
     )
     profile = MethodProfile(
         standardised_params={"adapter": "gate", "penalty_unit": "step"},  # linear heads leave nothing to distil

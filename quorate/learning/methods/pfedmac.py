@@ -75,7 +75,7 @@ class PFedMac(PenalisedTraining):
     )
 
     profile = MethodProfile(standardised_params={"penalty_unit": "weights"}, has_personal_models=True)
-    traits = Traits(seeded=True, standardised=True, noisy_steps=True)
+    traits = Traits(seeded=True, standardised=True, noisy_steps=True, noisy_state=True)
     strengths = ("lam", "gamma", "shrink")
 
     class Params(Penalised):
