@@ -350,7 +350,8 @@ def test_a_site_in_a_container_joins_through_the_gateway_and_gets_a_model(public
         time.sleep(2)
     if "clinic" in compose(*operator, "quorate", "site", "list"):  # an earlier test added it, and it has no worker
         compose(*operator, "quorate", "site", "remove", "clinic")
-    compose(*operator, "quorate", "init", "--to", "runs/joint.yaml", "--backbone", "tiny")
+    private = "{name: joint, sites: [north], model: tiny, method: logistic, privacy: {epsilon: 8}}"
+    compose(*operator, "sh", "-c", f"echo '{private}' >runs/joint.yaml")  # `init` lets no site spend its budget alone
     compose(*operator, "quorate", "submit", "runs/joint.yaml", "--set", "rounds.versions=1")
     assert '"finished"' in compose(*operator, "quorate", "watch", "joint", "--json", timeout_s=600)
     compose("up", "--detach", "--no-build", "--wait", "flower", timeout_s=300)

@@ -33,6 +33,7 @@ def test_a_submitted_run_waits_for_its_sites_and_its_service(
     commits = Commits("study", connect(settings(redis_server, s3_server, tmp_path / "cache")).blobs)
     rounds = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "deadline_s": 5, "max_staleness": 0}
     rounds["tolerance"] = 0  # or the run settles before its fourth version
+    rounds["keep_sums"] = True  # it gets more versions after its end
     asked = {"name": "study", "sites": ["north", "south"], "model": BACKBONE, "method": "logistic", "rounds": rounds}
     (tmp_path / "study.yaml").write_text(yaml.safe_dump(asked))
     children: list[Child] = []
