@@ -180,7 +180,10 @@ def _events_so_far(commits: Commits) -> list[Event]:
 def continued(experiment: Experiment, runtime: Runtime, run: str) -> Experiment:
     """The experiment with the defaults that the run began with; unchanged for a new run. Raises ConfigError."""
     stored = _stored(runtime, run)
-    return experiment if stored is None else experiment.continuing(stored)
+    if stored is None:
+        return experiment
+    asked = experiment.continuing(stored)
+    return stored if stored.legacy and _is_same(stored, asked) else asked  # its journal has the stored spelling
 
 
 def store_experiment(experiment: Experiment, runtime: Runtime, run: str) -> None:

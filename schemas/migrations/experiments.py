@@ -52,11 +52,11 @@ def about_defaults(value: object) -> list[str]:
 
 
 def _legacy(values: Mapping[str, Any]) -> list[str]:
-    """The last defaults are today's, except with privacy, and that a file without a backbone got `tiny`."""
+    """The last defaults are today's, except with privacy or masks, and that a file without a backbone got `tiny`."""
     match {"defaults": "0.3", **values}:  # releases up to 0.3 did not store the key
         case {"defaults": "0.3"}:
             return ["defaults", "split", "steps"]
-        case {"privacy": dict()}:
+        case {"privacy": dict()} | {"secure_aggregation": dict()}:
             return ["defaults"]
         case {"defaults": "0.39", "model": {"backbone": {"name": name}}} if name != "tiny":
             return ["approval"]

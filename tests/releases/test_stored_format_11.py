@@ -15,11 +15,14 @@ from quorate.data.image_contents import KEY_LENGTH, content_of
 from quorate.orchestrator.run import continues, stored_experiment
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.migrations.private_solvers import EARLIER_SOLVER
+from quorate.schemas.migrations.sums import MASKED_FOLDS
 from tests.support.objectives import command
 from tests.support.stored_format_11 import FILES, IMAGE, SAMPLE, SITES, assert_answers, open_simulations, open_sites
 from tests.support.stored_samples import open_sample
 
 PRIVATE = ("plain-private", "0.39-private")
+OUTDATED = dict.fromkeys(PRIVATE, EARLIER_SOLVER) | {"0.39-masked": MASKED_FOLDS}
+"""The simulations that cannot go on, and what they would need."""
 
 
 def slow_but(names, *fast):
@@ -78,7 +81,7 @@ def test_a_run_has_its_report_its_audit_and_its_model(expected, name):
 
 
 @pytest.mark.parametrize("how", ["--resume", "{}.yaml --name"])
-@pytest.mark.parametrize("name", slow_but(without_private(FILES), "plain"))
+@pytest.mark.parametrize("name", slow_but([name for name in FILES if name not in OUTDATED], "plain"))
 def test_an_interrupted_run_ends_as_it_did_then(expected, name, how):
     """There it ended with the model of the finished run. Other processors round otherwise."""
     run, then = f"{name}-interrupted", expected["resumed"][name]
@@ -94,12 +97,12 @@ def test_an_interrupted_run_ends_as_it_did_then(expected, name, how):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["--resume", "{}.yaml --name"])
-@pytest.mark.parametrize("name", PRIVATE)
-def test_an_interrupted_private_run_ends_with_its_last_version(expected, name, how):
+@pytest.mark.parametrize("name", OUTDATED)
+def test_an_interrupted_run_that_needs_a_deleted_behaviour_ends_with_its_last_version(expected, name, how):
     run = f"{name}-interrupted"
     report = json.loads(command("run", *how.format(name).split(), run, "--json"))
     assert (report["status"], report["version"], report["encodes"]) == ("finished", 2, 0)
-    assert EARLIER_SOLVER in report["reason"]
+    assert OUTDATED[name] in report["reason"]
     assert split_of(run) == split_of(f"{name}-finished")
     assert "none missing" in command("audit", run)
     assert_answers(run, expected["runs"][run]["top"])

@@ -67,10 +67,10 @@ def test_a_piped_check_says_that_masked_rounds_wait(quorate):
 def test_all_conflicts_come_at_once_and_no_fallback_is_announced(command, quorate, file):
     conflicts = sets("privacy={epsilon: 3, unit: image}", "evaluate={patience: 2, thresholds: true}", "selector=oort")
     with Spool().as_service(Service(bus="local", max_runs=1)):
-        said = quorate(command, file.name, *conflicts, *sets("method.params.preset=narrow"))
+        said = quorate(command, file.name, *conflicts, *sets("method.params.preset=narrow", "secure_aggregation=true"))
     lines = [line for line in said.err.splitlines() if not line.startswith("starting")]
     assert (said.code, said.out) == (2, "")
-    causes = ("evaluate.thresholds", "preset is narrow", "use logistic", "oort", "evaluate.patience")
+    causes = ("evaluate.thresholds", "preset is narrow", "evaluate.patience", "oort")
     for line, cause in zip(lines, causes, strict=True):
         assert line.startswith("quorate: ") and cause in line
 
