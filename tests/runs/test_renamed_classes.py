@@ -445,9 +445,10 @@ def test_a_run_with_a_renamed_class_resumes_to_the_same_result(tmp_path, sweep):
 
 
 def at_sites(root, between, **keys_of_north):
-    """The report of the second of two runs on sites."""
+    """The report of the second of two runs on sites. The first keeps the models of its folds for the comparison."""
     sites, method = Federation(root, **keys_of_north), {"name": "logistic"}
-    folder = run_folder.save(sites.run("first", method=method), experiment(sites=("north", "south"), method=method))
+    first = sites.run("first", method=method, rounds={"keep_sums": True})
+    folder = run_folder.save(first, experiment(sites=("north", "south"), method=method))
     between()
     return sites.run("second", method=method, start_from=str(folder)).report
 
