@@ -5,25 +5,26 @@ from collections.abc import Iterator
 from math import sqrt
 
 from quorate.data.splitting.owners import Owners
+from quorate.data.splitting.private_units import private_units
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.policy import RUN_EPSILON
 from quorate.schemas.privacy import Privacy
 
-PRICES = ((400, "up to 4"), (150, "up to 7"), (50, "1 to 15"), (15, "5 to 30"), (0, "15 or more"))
+PRICES = ((200, "up to 5"), (100, "2 to 12"), (50, "5 to 18"), (15, "7 to 33"), (0, "10 or more"))
 """Points of accuracy, by the least training units per class and per standard deviation of the whole run's noise.
-The ranges are rounded from the measurements in docs/privacy.md."""
+The ranges are rounded from the measurements on four small sets in docs/privacy.md. The last lies beyond them."""
 
 RARE = 0.2
 """A class is rare if it has less than this share of the images of the commonest."""
 
-TRAINED = 0.8
+TRAINED = 0.875
 """The share of the units that a private run trains on."""
 
 
 def rough_cost(units: int, classes: int, epsilon: float = RUN_EPSILON, sites: int = 3) -> str:
-    """Return the points that the joint model loses, such as "1 to 15", if so many sites each add all the noise.
+    """Return the points that the joint model loses, such as "2 to 12", if so many sites each add all the noise.
 
     units: the patients or images of each site.
     """
@@ -43,11 +44,12 @@ def expected_price(experiment: Experiment, owners: Owners | None = None) -> str:
         count / shares / max(1, min(experiment.rounds.versions, budget.participations))
     )
     start = "on photographs, this much noise has cost"
+    kind = "patients or images" if privacy.unit == "auto" else f"{privacy.unit}s"
     if owners is None:
         few, some, many = (_points(TRAINED * units / noise) for units in (50, 200, 1000))
-        return f"{start} {few} points with 50 {privacy.unit}s per class in all, {some} with 200, and {many} with 1,000"
+        return f"{start} {few} points with 50 {kind} per class in all, {some} with 200, and {many} with 1,000"
     per_class = _training_units(owners, privacy.unit) / max(1, len(owners.classes))
-    return f"{start} {_points(per_class / noise)} points with {per_class:,.0f} training {privacy.unit}s per class"
+    return f"{start} {_points(per_class / noise)} points with {per_class:,.0f} training {kind} per class"
 
 
 def private_data_warnings(experiment: Experiment, owners: Owners) -> Iterator[str]:
@@ -63,7 +65,7 @@ def private_data_warnings(experiment: Experiment, owners: Owners) -> Iterator[st
 
 def _training_units(owners: Owners, unit: str) -> int:
     trained = (owner.images.take(owner.parts.train) for owner in owners.clients.values())
-    return sum(len(set(images.groups)) if unit == "group" else len(images) for images in trained)
+    return sum(len(set(private_units(images, by_patient=unit != "image"))) for images in trained)
 
 
 def _points(clarity: float) -> str:
