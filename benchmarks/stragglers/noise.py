@@ -7,6 +7,7 @@ each site's images stays outside the runs, and tests their models.
 import json
 import math
 import shutil
+import signal
 from contextlib import closing
 from pathlib import Path
 from statistics import fmean, median
@@ -72,6 +73,7 @@ def main(
 
     Times are medians from `submit` to the final model, and the ratios are medians over the pairs. Accuracies are means.
     """
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the servers and sites are stopped
     cases = [Case(method, trouble, has_noise=True) for method in methods for trouble in troubles]
     with TemporaryDirectory(prefix="quorate-bench-") as folder:
         train, test = _divided(split_copy(images) if split else images, Path(folder))
@@ -88,6 +90,7 @@ def _row(sites: DefaultSites, case: Case, test: Path, repeats: int) -> list[str]
     of_rounds = median(_rounds_s(ours) / _rounds_s(other) for ours, other in pairs)
     accuracies = (fmean(sites.accuracy(trial.run, test) for trial in arm) for arm in arms)
     figures = [*(f"{s:.1f}" for s in seconds), f"{ratio:.2f}", f"{of_rounds:.2f}", *(f"{a:.1f}" for a in accuracies)]
+    click.echo(f"{case.name}: {' '.join(figures)}", err=True)
     return [case.method, case.trouble, *figures]
 
 

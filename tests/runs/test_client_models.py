@@ -115,7 +115,9 @@ def test_a_personal_model_that_is_not_in_the_store_is_refused(monkeypatch: pytes
 
 
 def test_a_site_uses_the_personal_model_that_it_keeps(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    Path("site.yaml").write_text(f"data: {{params: {{root: images}}}}\nplugins: ['{TOY}']\n")
+    Path("site.yaml").write_text(
+        f"data: {{params: {{root: images}}}}\nplugins: ['{TOY}']\npolicy: {{protection: none}}\n"
+    )
     site, stores = Site("elsewhere", read_site(Path("site.yaml"))), runtime(tmp_path)
     stores.bus.execute = Worker(name="w", stream=stores.stream, state=stores.state, cache=tmp_path, site=site).handle
     made = experiment(method={"name": "local_only"}, rounds={"versions": 2, "quorum": 1, "floor": 1})
