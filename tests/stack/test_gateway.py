@@ -369,8 +369,10 @@ def test_site_list_and_check_know_an_enrolment_with_an_earlier_key_holder(coordi
     (coordinator.root / "coordinator/enrolled.yaml").write_text(EXPERIMENT.replace("west]", "absent]"))
     for key, is_told in ((present, False), ("0" * 64, True)):
         announce_terms(url, "absent", SiteTerms(policy={"protection": "none"}, threshold=2), key)
-        for command in ("site list", "check enrolled.yaml --verbose"):
-            assert ("quorate key-holder enrol absent" in coordinator.type(f"quorate {command}")) == is_told
+        listing = coordinator.type("quorate site list")
+        checked = coordinator.type("quorate check enrolled.yaml --verbose", status=2)
+        assert "quorate key-holder enrol north" in checked, "the key holder then takes only enrolled sites"
+        assert ["quorate key-holder enrol absent" in said for said in (listing, checked)] == [is_told, is_told]
     with client(url) as state:
         state.delete(inbox("absent", TERMS))
 
