@@ -230,6 +230,11 @@ def _notes(model: Classifier, wanted: Wanted, report: Report | None) -> Iterator
             needs = "the main model; the one for visitors never has it"
         elif _may_get_flag(facts, report):
             needs = ""
+        elif facts.client:
+            needs = (
+                f"{FEWEST_IMAGES} training images and {FEWEST_DISTANCES} validation or test images or patients, in a "
+                "site's private run or in a logistic one"
+            )
         why = f"that needs {needs}" if needs else "the run goes on, and its final model may have one"
         lack = "no flag for unfamiliar images"
         yield Background(f"this model has {lack} ({why})", lack)

@@ -67,7 +67,9 @@ def _without_counts(event: Event) -> Event:
     if event.event != "described":
         return event
     clients = {name: {"uncounted": True} for name in event.facts["clients"]}
-    public = {name: event.facts[name] for name in ("classes", "fingerprint", "held_out")}
+    public = {
+        name: fact for name, fact in event.facts.items() if name in {"classes", "fingerprint", "held_out", "levels"}
+    }
     return event.model_copy(update={"facts": public | {"clients": clients}})
 
 

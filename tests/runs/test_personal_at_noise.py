@@ -21,7 +21,9 @@ from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.reports.site_news import SiteNews
 from quorate.reports.site_results import run_scores
+from quorate.schemas.disclosure import AT_NOISE, DISCLOSURES, ENCODED
 from quorate.workers.governance.kept_results import KeptResults
+from quorate.workers.scoring.alone import Alone
 from tests.support.hospitals import BACKBONE, SITES, Federation, Trouble, federated
 from tests.support.objectives import command
 from tests.support.toys import COLOURS, paint
@@ -34,9 +36,9 @@ def _experiment(**changes: object):
     return federated(ROUNDS, privacy={"epsilon": 8}, **{"evaluate": {"every": 0}} | changes)
 
 
-def _sites(root: Path, monkeypatch: pytest.MonkeyPatch) -> Federation:
-    """Three default sites with 150 images each. Commands run beside north's site.yaml."""
-    images = paint(root / "images", domains=SITES, per_class=50)
+def _sites(root: Path, monkeypatch: pytest.MonkeyPatch, per_class: int = 50) -> Federation:
+    """Three default sites with three classes each. Commands run beside north's site.yaml."""
+    images = paint(root / "images", domains=SITES, per_class=per_class)
     keys = {"policy": {"protection": "noise"}, "classes": sorted(COLOURS)}
     (root / "desk").mkdir()
     own = {"data": {"params": {"root": str(images / "north")}}, "private": str(root / "north"), "plugins": [BACKBONE]}
@@ -52,6 +54,11 @@ def _predicted(model: str, images: Path, *more: str) -> list[dict]:
 def _row(sites: Federation) -> dict:
     (row,) = run_scores(KeptResults(sites.root / "north"), "r")
     return row
+
+
+def _card(folder: Path, *more: str) -> str:
+    command("export", "r", "--to", str(folder), *PLUGIN, *more)
+    return (folder / "README.md").read_text()
 
 
 @pytest.fixture(scope="module")
@@ -110,6 +117,48 @@ def test_only_the_export_of_a_named_owner_holds_anything_exact(sites: Federation
         assert not counts.search((folder / "README.md").read_text())
     assert counts.search((tmp_path / "own" / "README.md").read_text())
     assert _predicted(str(tmp_path / "own"), sites.images / "east") == _predicted("r", sites.images / "east")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("more", [(), ("--owner", "north")], ids=["joint", "personal"])
+def test_a_card_says_what_left_this_site_and_names_its_level(sites: Federation, tmp_path: Path, more: tuple) -> None:
+    card = _card(tmp_path / "export", *more)
+    assert "Levels: noise at north." in card and "could get from this site:" in card
+    assert AT_NOISE[1].what in card and DISCLOSURES[0].what not in card and ENCODED.what not in card
+
+
+@pytest.mark.slow
+def test_without_validation_images_the_test_images_calibrate_and_set_the_flag(tmp_path: Path, monkeypatch) -> None:
+    steps, calibrate = [], Alone._calibrated_by_test
+
+    def watched(alone, turn, before):
+        steps.append((before, calibrate(alone, turn, before)))
+        return steps[-1][1]
+
+    monkeypatch.setattr(Alone, "_calibrated_by_test", watched)
+    sites = _sites(tmp_path, monkeypatch)
+    sites.run(_experiment(model="tiny", evaluate={"every": 0, "test_share": 0.125}))
+    (kept,) = KeptResults(tmp_path / "north").read("r", 5).values()
+    assert kept.clients["north"].val == 0
+    Image.new("RGB", (8, 8), "white").save(tmp_path / "blank.png")
+    assert _predicted("r", tmp_path / "blank.png")[0]["unfamiliar"]
+    assert sum(image["unfamiliar"] for image in _predicted("r", sites.images / "north")) <= 45
+    card = _card(tmp_path / "own", "--owner", "north")
+    assert "are calibrated on its owner's images" in card and "calibration above" not in card
+    assert steps
+    for before, after in steps:  # the test images choose nothing that changes an answer
+        assert after.keys() - before.keys() == {"temperature"} and all(after[name] is before[name] for name in before)
+        assert float(after["factor"]) == 0.5
+
+
+@pytest.mark.slow
+def test_a_small_site_is_told_what_its_model_lacks_and_why(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(Alone, "_calibrated_by_test", lambda alone, turn, personal: personal)  # as without test images
+    sites = _sites(tmp_path, monkeypatch, per_class=12)
+    sites.run(_experiment(model="tiny", evaluate={"every": 0, "test_share": 0.125}))
+    said = CliRunner().invoke(cli, ["predict", "r", str(sites.images / "north" / "blue"), "--verbose", *PLUGIN]).stderr
+    assert "that needs 50 training images" in " ".join(said.split()) and "without privacy" not in said
+    assert "probabilities are not calibrated" in _card(tmp_path / "own", "--owner", "north")
 
 
 @pytest.mark.slow

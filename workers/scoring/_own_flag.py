@@ -19,15 +19,17 @@ from quorate.workers.scoring.owner_scores import Turn
 def own_flag(turn: Turn, features: Examples, setting: Setting) -> Tensors:
     """Return the outline of the turn's training images, with the distance that its validation images seldom reach.
 
+    Without validation images, the test images take their place.
     features: of all images of the owner, on the CPU. The result is empty if either part has too few images.
     """
-    if len(turn.parts.train) < FEWEST_IMAGES or not len(turn.parts.val):
+    unseen, scored = (turn.parts.val, turn.val) if len(turn.parts.val) else (turn.parts.test, turn.test)
+    if len(turn.parts.train) < FEWEST_IMAGES or not len(unseen):
         return {}
     widths = (setting.dim, *setting.statistics)
     tensors = first_outline(setting) | outline(_grams(select(features, turn.parts.train).x, widths))
-    distance, units = distance_of(tensors, widths), turn.val.unit_numbers
+    distance, units = distance_of(tensors, widths), scored.unit_numbers
     assert distance is not None, "there are enough images"
-    bins = in_bins(torch.cat(list(map(distance, in_chunks(select(features, turn.parts.val).x)))))
+    bins = in_bins(torch.cat(list(map(distance, in_chunks(select(features, unseen).x)))))
     first = first_unfamiliar_bin(bins, grouped_pairs(units), repeats=len(units) - len(torch.unique(units)))
     return {} if first is None else tensors | {UNFAMILIAR_FROM: torch.tensor([lower_edge(first)])}
 

@@ -12,7 +12,7 @@ from torch.nn import functional
 from quorate.compute.tensors import Tensors
 from quorate.data.train_test_split import Parts
 from quorate.learning.linear.own_model import Head, OwnModel, fit_alone, image_weights, indicators, known
-from quorate.learning.linear.personal_model import PersonalModel, adapt, adapt_noisy
+from quorate.learning.linear.personal_model import PersonalModel, adapt, adapt_noisy, with_temperature
 from quorate.learning.method import Examples
 from quorate.learning.objectives import log_odds
 from quorate.learning.setting import Setting
@@ -66,8 +66,16 @@ class Alone:
         joint = _scores(turn.val.logits, val).nan_to_num(0, 0, 0) if len(val) else own.validation
         repeated = grouped_pairs(turn.val.unit_numbers)
         if cached and self.setting.experiment.unit_privacy:
-            return adapt_noisy(joint, own, train, val, grouped_pairs=repeated)
+            tensors = adapt_noisy(joint, own, train, val, grouped_pairs=repeated)
+            return tensors if len(val) else self._calibrated_by_test(turn, tensors)
         return adapt(joint, own if cached else None, train, val, balanced, grouped_pairs=repeated)
+
+    def _calibrated_by_test(self, turn: Turn, personal: Tensors) -> Tensors:
+        """The test images set only the last temperature. The blend decides the answers, so it must not see them."""
+        if not len(turn.parts.test):
+            return personal
+        joint, repeated = turn.test.logits.nan_to_num(0, 0, 0), grouped_pairs(turn.test.unit_numbers)
+        return with_temperature(personal, joint, self._test(turn), turn.test.y, repeated)
 
     def personal_on_all_folds(self, heads: Sequence[Head], *, balanced: bool, cached: bool) -> Tensors:
         """The personal model that an owner keeps after cross-validation. heads: the own model of each fold."""

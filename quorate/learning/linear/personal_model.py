@@ -114,6 +114,17 @@ def adapt_noisy(
     return _with_neutral(head, val) | {"factor": factor} | keeping | calibrated
 
 
+def with_temperature(
+    tensors: Tensors, joint: torch.Tensor, x: torch.Tensor, y: torch.Tensor, grouped_pairs: int
+) -> Tensors:
+    """Return the tensors of an uncalibrated PersonalModel with a temperature for these images, if they have one class.
+
+    That changes no answer, so they may be test images. joint: the joint model's logits for x.
+    """
+    blended = PersonalModel(nn.Identity(), tensors).blend(joint, x)
+    return tensors | _calibrated(joint, blended, {}, y, grouped_pairs)
+
+
 def with_new_classes(logits: torch.Tensor, classes: int) -> torch.Tensor:
     """Logits (B, K) -> (B, classes). A class that the joint model lacks gets the mean of the others."""
     if classes == logits.shape[1]:

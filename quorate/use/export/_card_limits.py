@@ -25,19 +25,21 @@ ONLY_AT_HOME = (
 
 
 def section(
-    facts: AdapterFacts, rate_of_run: float | None = None, *, by_test: bool = False, is_of_site: bool = False
-) -> Iterator[str]:
+    facts: AdapterFacts, rate_of_run: float | None = None, *, by_test: bool = False, is_of_site: bool = False,
+    has_own_temperature: bool = False,
+) -> Iterator[str]:  # fmt: skip
     """Nothing for a model without classes.
 
     rate_of_run: the error rate that the sections above are about. is_of_site: the model is a site's own copy, which
     only that site's images have certified. by_test: the run had no validation images.
+    has_own_temperature: it is a personal model, and its owner has fitted one.
     """
     if not facts.classes:
         return
     doubt = facts.doubt or Doubt()
     flag = NO_FLAG if doubt.unfamiliar_from is None else HAS_FLAG
     owners = "this site's owners" if is_of_site else "all owners"
-    points = [_probabilities(facts, by_test), flag, _promise(doubt, owners)]
+    points = [_probabilities(facts, by_test, has_own_temperature), flag, _promise(doubt, owners)]
     if facts.backbone.params.get("precision") in ("auto", "int8"):
         points.append(IN_FLOAT32)
     yield "## Limits of this model"
@@ -47,11 +49,11 @@ def section(
     yield ONLY_AT_HOME
 
 
-def _probabilities(facts: AdapterFacts, by_test: bool) -> str:
-    if facts.doubt is None or not (facts.doubt.calibrating or facts.client):
+def _probabilities(facts: AdapterFacts, by_test: bool, has_own_temperature: bool) -> str:
+    if has_own_temperature:
+        return "Its probabilities are calibrated on its owner's images. No figure of this card measures how well."
+    if facts.doubt is None or not facts.doubt.calibrating:
         return "Its probabilities are not calibrated."
-    if facts.client:
-        return "Its probabilities are calibrated on its owner's images. The calibration above is the joint model's."
     temperature = f"with the temperature {facts.doubt.temperature:g}"
     if by_test:
         return f"Its probabilities are calibrated on the test images, {temperature}. No other images have checked that."

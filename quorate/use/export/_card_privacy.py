@@ -56,13 +56,15 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
     transforms = ", ".join(t["name"] for t in experiment.get("transforms", ())) or "none"
     sites, sends = experiment.get("sites") or (), plugin_class("quorate.learning.methods", facts.method.name).sends
     yield "## Privacy"
+    source = "this site" if started.site else "a site"
     if not sites:
         yield "This was a simulation: one pool of workers held all images. A real site could have sent:"
     elif "://" in str(facts.method.params):
-        yield "The sites sent their images to the black boxes that the method names. The run could get from a site:"
+        yield f"The sites sent their images to the black boxes that the method names. The run could get from {source}:"
     else:
-        yield "Image files and their names never left the sites. The run could get from a site:"
-    all_add_noise = bool(sites) and all(report.levels.get(site) == "noise" for site in sites)
+        yield f"Image files and their names never left the sites. The run could get from {source}:"
+    described = [started.site] if started.site else sites  # a site knows only its own level
+    all_add_noise = bool(described) and all(report.levels.get(site) == "noise" for site in described)
     yield "\n".join(f"- {item}" for item in in_words(experiment, Policy() if all_add_noise else None))
     yield f"The updates are those of the method (transforms applied to them: {text(transforms)}). {sends}".strip()
     if sites:

@@ -30,7 +30,7 @@ from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import read_report
 from quorate.orchestrator.storage.snapshots import is_snapshot
-from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.adapter import PERSONAL, AdapterFacts
 from quorate.schemas.advice import Flag
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
@@ -257,6 +257,7 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
             needs_transformers=_export.needs_transformers(model.features.backbone), description=opened.description,
             tuned_files=tuple(tuned_files.rows(model)), has_text_side=model.text_side is not None,
             in_other_libraries=tuple(tuned_files.section(model, _shown(adapter.facts))),
+            has_own_temperature=f"{PERSONAL}temperature" in adapter.tensors,
         )  # fmt: skip
         (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
     return "\n".join(

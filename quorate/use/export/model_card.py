@@ -134,6 +134,7 @@ class CardData:
     description: which model this is and its score, if its run has several.
     tuned_files, in_other_libraries: the rows and the paragraphs for a tuned tower in the formats of other libraries.
     has_text_side: whether the model also maps the features of texts.
+    has_own_temperature: whether it is a personal model that its owner has calibrated.
     """
 
     facts: AdapterFacts
@@ -153,6 +154,7 @@ class CardData:
     tuned_files: Sequence[tuple[str, str]] = ()
     in_other_libraries: Sequence[str] = ()
     has_text_side: bool = False
+    has_own_temperature: bool = False
 
     @property
     def site(self) -> str:
@@ -198,6 +200,7 @@ def write(card: CardData) -> str:
             evaluations.spec.get("error_rate"),
             is_of_site=bool(card.site),
             by_test=_calibrates_by_test(evaluations),
+            has_own_temperature=card.has_own_temperature,
         ),
         *_method(card),
         *_card_privacy.section(card.facts, card.report, first(card.events, StartedEvent), evaluations),
