@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from quorate.infra.terminal.formatting import listed
 from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.site_terms import ENROL_AGAIN, SiteTerms, lacking_enrolment
+from quorate.schemas.site_terms import SiteTerms, lacking_enrolment
 from quorate.workers.governance import refusals
 
 
@@ -34,7 +34,8 @@ def _against(experiment: Experiment, site: str, terms: Mapping[str, SiteTerms]) 
     if experiment.secure_aggregation and site in lacking_enrolment(terms):
         yield Refused("the key holder takes only enrolled sites", hint=f"there: quorate key-holder enrol {site}")
     if experiment.secure_aggregation and own.is_enrolled_elsewhere:
-        yield Refused("this site is enrolled with another key holder", hint=ENROL_AGAIN)
+        hint = f"enrol it again at the present one: quorate key-holder enrol {site}"
+        yield Refused("this site is enrolled with another key holder", hint=hint)
 
 
 def _takes_noise(experiment: Experiment) -> bool:
