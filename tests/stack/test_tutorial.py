@@ -159,7 +159,7 @@ def follow(line: str, machine: Machine, machines: dict[str, Machine]) -> None:
         case ["quorate", "up"]:
             restore(coordinator)
             renew_too_late(coordinator, machines["north"], machines["south"])
-        case ["quorate", "init", "--to", "photos.yaml"]:
+        case ["quorate", "init", *_, "photos.yaml"]:
             shutil.copytree(coordinator.folder / "weights", machines["south"].folder / "weights")
     if line.startswith("quorate submit"):
         line += f" --set rounds.deadline_s={DEADLINE_S}" if "joint.yaml" in line else " --set rounds.versions=2"
@@ -306,9 +306,9 @@ def test_the_run_without_noise_is_refused_before_any_site_is_asked(machines: dic
 def test_a_site_has_its_ledger_and_the_model_and_nothing_about_the_others(machines: dict[str, Machine]) -> None:
     north = machines["north"]
     said = "".join(north.said.values())
-    assert re.search(r"^joint +clipped_logistic +noise", north.said["quorate ledger"], re.MULTILINE)
+    assert re.search(r"^joint +clipped_logistic\s+noise", north.said["quorate ledger"], re.MULTILINE)
     assert re.search(r"^images/cartoon/boat/\S+\.png  \w", said, flags=re.MULTILINE)
-    assert "personal model of north" in said
+    assert "personal model of north" in " ".join(said.split())
     assert (north.folder / "exported/adapter.pt2").exists()
     assert "south" not in said
 
@@ -332,7 +332,7 @@ def test_the_second_run_starts_from_the_first_and_is_compared_with_it(later: dic
 def test_only_the_fourth_run_exceeds_the_budget(later: dict[str, Machine]) -> None:
     north = later["north"]
     assert "all runs spend up to" in " ".join(north.said["quorate approve photos --yes"].split())
-    assert [run for run, row in ledger(north).items() if row["refusal"]] == ["photos"]
+    assert [run for run, row in ledger(north).items() if "refusal" in row["sent"]] == ["photos"]
 
 
 def test_a_removed_site_says_so_and_stops(later: dict[str, Machine]) -> None:

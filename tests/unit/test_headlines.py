@@ -37,12 +37,20 @@ def test_the_accuracies_are_those_of_the_default():
     assert figures("photos.md#where-joining-helps") == [means("own_images_alone", "other_owners_alone")]
 
 
+def test_the_price_of_the_default_is_that_of_the_page_on_privacy():
+    rows = re.findall(r"(?m)^\| ([^|]+) \|((?: [\d.]+ \|){5})", (ROOT / "docs/privacy.md").read_text(encoding="utf-8"))
+    means = {}
+    for name, cells in rows:
+        *sets, means[name] = re.findall(r"[\d.]+", cells)
+        assert abs(sum(map(float, sets)) / len(sets) - float(means[name])) <= 0.1
+    assert figures("privacy.md#the-cost-in-accuracy") == [[means["**epsilon 8, the default**"], means["exact sums"]]]
+
+
 def test_the_times_of_whole_runs_are_the_stored_ones():
     found = {(row.case.method, row.case.trouble): row for row in compared(WHOLE_RUNS)}
     death = [found["fedclip", trouble].trial for trouble in ("dies-in-training", "healthy")]
     slow = found["fedclip", "slow"].arms
-    seconds = [[f"{trial.final_seconds:.0f}" for trial in trials] for trials in (slow, death)]
-    assert figures("benchmarks.md#real-sites") == seconds
+    assert figures("benchmarks.md#real-sites") == [[f"{trial.final_seconds:.0f}" for trial in (*slow, *death)]]
 
 
 def test_the_headlines_are_of_one_commit_and_no_table_has_local_changes():
