@@ -48,6 +48,8 @@ def expected_price(experiment: Experiment, owners: Owners | None = None) -> str:
     if owners is None:
         few, some, many = (_points(TRAINED * units / noise) for units in (50, 200, 1000))
         return f"{start} {few} points with 50 {kind} per class in all, {some} with 200, and {many} with 1,000"
+    if not any(any(owner.images.groups) for owner in owners.clients.values()):
+        kind = "images"
     per_class = _training_units(owners, privacy.unit) / max(1, len(owners.classes))
     return f"{start} {_points(per_class / noise)} points with {per_class:,.0f} training {kind} per class"
 

@@ -5,22 +5,18 @@ exception: each update is private by itself, so without masks the coordinator ma
 """
 
 from collections.abc import Iterator
-from contextlib import suppress
 from math import ceil, sqrt
-from pathlib import Path
 
 from quorate.learning.local import LocalMethod
 from quorate.learning.method import Method
 from quorate.learning.orchestrator_plugins import Selector
-from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM
+from quorate.orchestrator.experiment.earlier_privacy import total_note
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.privacy.budget import another_run
-from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import IN_WORDS
-from quorate.schemas.privacy import Privacy, unit_word
+from quorate.schemas.privacy import unit_word
 
 MAX_IN_FLIGHT = 1000
 FEW_VERSIONS = 10
@@ -60,9 +56,8 @@ def privacy_conflicts(plan: Plan) -> Iterator[str]:
 def privacy_warnings(plan: Plan) -> Iterator[str]:
     """Warnings if masks hide too little, if the budget may be wasted, or if the noise may outweigh the updates."""
     budget = plan.privacy_budget
-    if budget and plan.experiment.start_from:
-        uncovered = "epsilon does not cover what the model of start_from has learned, which the new model keeps"
-        yield uncovered + _after_private_run(plan.experiment)
+    if budget and plan.experiment.start_from and not total_note(plan.experiment):
+        yield "epsilon does not cover what the model of start_from has learned, which the new model keeps"
     if budget and len(plan.experiment.sites or ()) > 1 == plan.experiment.fewest_at_start:
         yield "if the others stay away, one site spends its privacy budget alone (to prevent it, set rounds.floor: 2)"
     if budget and len(plan.experiment.sites or ()) == 1 and budget.spec.is_per_unit:
@@ -136,18 +131,6 @@ def _without_noisy_steps(method: Method) -> str:
     if method.learns_words or not method.traits.cached:
         return "would need a pass back through a tower for each image"
     return _beyond_the_sum(method) if method.traits.pools or not method.traits.lossy else "lacks the trait noisy_steps"
-
-
-def _after_private_run(e: Experiment) -> str:
-    """What both runs cost, if the report of the run of `start_from` is here and that was private."""
-    with suppress(ConfigError):
-        file = Path(str(e.start_from))
-        folder = starting_model.folder_of(starting_model.read(file), file)
-        if folder and (spent := run_folder.read_report(folder / run_folder.REPORT).privacy):
-            first = Privacy(epsilon=spent.budget, delta=spent.delta, unit=spent.unit)
-            cost = another_run(first, e.privacy, spent, at_sites=bool(e.sites))
-            return f". The earlier run has spent {spent}; on the same images, {cost}"
-    return ""
 
 
 def _only_sums(plan: Plan, premise: str) -> Iterator[str]:

@@ -1,6 +1,6 @@
 """Says who has to do what. `runs`, `site list`, `watch` and Prometheus all show this list. Never imports torch."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Literal
 
@@ -35,14 +35,20 @@ def actions(
     runs: Mapping[str, Mapping[str, Trouble]],
     protocols: Mapping[str, int | None] | None = None,
     full_disks: Mapping[str, str] | None = None,
+    *,
+    undecided: Collection[str] = (),
 ) -> list[Action]:
     """What has to be done, the most urgent first.
 
     runs: the troubles of each open run, by site. protocols: that of each other party, if known.
-    full_disks: for each party that has one, how it shows.
+    full_disks: for each party that has one, how it shows. undecided: the sites that run, but wait for their owners.
     """
     disks = [Action("disk", who, f"make room on the disk: {how}") for who, how in (full_disks or {}).items()]
-    troubles = [_cure(run, site, trouble) for run in sorted(runs) for site, trouble in sorted(runs[run].items())]
+    troubles = [
+        _cure(run, site, trouble, is_undecided=site in undecided)
+        for run in sorted(runs)
+        for site, trouble in sorted(runs[run].items())
+    ]
     return [*disks, *troubles, *_upgrades(protocols or {})]
 
 
@@ -52,11 +58,11 @@ def after_failure(run: str, reason: str) -> Action:
     return Action("failure", COORDINATOR, f"repeat or delete run {run}, which has failed: {cause}", run)
 
 
-def _cure(run: str, site: str, trouble: Trouble) -> Action:
+def _cure(run: str, site: str, trouble: Trouble, *, is_undecided: bool) -> Action:
     party = "it" if site == KEY_HOLDER else "the site"
     start = RESTART if trouble.is_hung else f"start {party}"
     texts = {
-        "absence": f"{start}, because run {run} waits for it; or {trouble.reason}",
+        "absence": f"{CHOOSE if is_undecided else start}, because run {run} waits for it; or {trouble.reason}",
         "approval": f"approve or refuse run {run} with " + Command("approve").quoted,
         "disk": f"make room on the disk: tasks of run {run} fail",
         "refusal": f"talk to {site}, which takes no part in run {run}: {one_line(trouble.reason)}",

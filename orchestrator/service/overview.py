@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from quorate.infra.disk.disk_space import room_if_full
 from quorate.infra.disk.file_status import exists
@@ -23,6 +23,9 @@ from quorate.schemas.advice import Command, Either, advise
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.experiment import WEEK_S
 from quorate.schemas.waiting import COORDINATOR, Trouble
+
+if TYPE_CHECKING:
+    from quorate.infra.sites.status import SiteStatus
 
 NO_ROOM = "room on the coordinator's disk"
 
@@ -47,7 +50,18 @@ def actions_here(spool: Spool, settings: Settings) -> list[Action]:
     signs = " and ".join(_signs_of_full_disk(spool, settings))
     disks = {COORDINATOR: f"{signs}, so runs cannot go on"} if signs else {}
     troubles = dict(_troubles(spool, _removed_sites(settings)))
-    return [*actions(troubles, _protocols(settings), disks), *_failures(spool)]
+    statuses = _statuses(settings)
+    protocols = {site.name: site.wire for site in statuses}
+    return [*actions(troubles, protocols, disks, undecided=_undecided(statuses)), *_failures(spool)]
+
+
+def undecided_sites(settings: Settings) -> set[str]:
+    """The sites that wait until their owners have chosen or confirmed their protection."""
+    return _undecided(_statuses(settings))
+
+
+def _undecided(statuses: "list[SiteStatus]") -> set[str]:
+    return {site.name for site in statuses if site.state == "waiting"}
 
 
 def _failures(spool: Spool) -> Iterator[Action]:
@@ -120,11 +134,11 @@ def _removed_sites(settings: Settings) -> frozenset[str]:
     return frozenset()
 
 
-def _protocols(settings: Settings) -> dict[str, int | None]:
+def _statuses(settings: Settings) -> "list[SiteStatus]":
     if not settings.keys:
-        return {}
+        return []
     from quorate.infra.sites.status import site_statuses  # noqa: PLC0415
 
     with suppress(QuorateError, OSError):
-        return {site.name: site.wire for site in site_statuses(settings)}
-    return {}
+        return site_statuses(settings)
+    return []

@@ -30,12 +30,15 @@ from quorate.discovery.check.image_shapes import describe_shapes
 from quorate.discovery.check.leak_checks import leak_warnings
 from quorate.infra.cores import usable_cores
 from quorate.infra.settings import Settings
+from quorate.infra.site_access import keyed_settings
+from quorate.infra.sites._classes import announced_terms
 from quorate.infra.terminal.formatting import counted, duration, listed, path_text
 from quorate.infra.terminal.status_line import LOADING_S, Status
 from quorate.models import _local_copies
 from quorate.models._base import Backbone
 from quorate.orchestrator.experiment import _earlier_classes, capacity, preflight, starting_model, vote_rules
 from quorate.orchestrator.experiment.adjustments import Resolved
+from quorate.orchestrator.experiment.earlier_privacy import total_note
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_price import expected_price, private_data_warnings
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
@@ -142,6 +145,8 @@ def check_public(plan: Plan, of_owners: Sequence[Path], environment: Settings, f
 def _note_privacy(experiment: Experiment, owners: Owners | None, cache: Path, findings: Findings) -> None:
     if (owners or experiment.sites) and (price := expected_price(experiment, owners)):
         findings.add_fact(price, is_main=True)
+    if total := total_note(experiment):
+        findings.add_fact(total, is_main=True)
     findings.warnings += private_data_warnings(experiment, owners) if owners else ()
     if owners and (promise := Promise.of(experiment)):
         with findings.step("searching for copies"):
@@ -186,10 +191,24 @@ def _note_what_sites_send(plan: Plan, findings: Findings) -> None:
     if waiting := about_slow_sites(experiment, plan.method, plan.aggregator, plan.transforms):
         findings.summary.append(waiting)
         findings.add_fact(waiting)
-    for item in disclosures(experiment.model_dump(mode="json")):
-        findings.add_fact(f"leaves each site: {item}")
-    if sends := plan.method.unwrapped.sends:
+    for who, policy in _senders(experiment).items():
+        for item in disclosures(experiment.model_dump(mode="json"), policy):
+            findings.add_fact(f"leaves {who}: {item}")
+    if sends := _exposure.of_updates(experiment, plan.method.unwrapped.sends):
         findings.add_fact(f"updates of {experiment.method.name}: {sends}")
+
+
+def _senders(experiment: Experiment) -> dict[str, Policy | None]:
+    """The sites in words, with the policy whose list holds for them. One that has not said its level may have any."""
+    sites, environment = experiment.sites or (), keyed_settings()
+    terms = announced_terms(environment, sites) if environment and experiment.privacy else {}
+    at_noise = [own.policy.level == "noise" for own in terms.values()]
+    is_known = len(terms) == len(sites)
+    if not experiment.privacy or (is_known and not any(at_noise)):
+        return {"each site": None}
+    if is_known and all(at_noise):
+        return {"each site": Policy()}
+    return {"a site at the level noise": Policy(), "a site at a lower level": None}
 
 
 def _check_size(plan: Plan, owners: Owners, environment: Settings, findings: Findings) -> None:

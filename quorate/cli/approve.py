@@ -199,7 +199,8 @@ def _print_updates(experiment: Experiment, site: Path, policy: Policy) -> None:
     """What the updates of this method hold, and what they show."""
     name, console = experiment.method.name, formatting.stdout()
     sends = next((p.facts.get("sends") for p in about("quorate.learning.methods") if p.name == name), None)
-    print_lines(console, f"The updates of {name}. {sends or 'The method does not say what they hold.'}", wrap=True)
+    held = _exposure.of_updates(experiment, sends or "") or "The method does not say what they hold."
+    print_lines(console, f"The updates of {name}. {held}", wrap=True)
     for line in _exposure_of(experiment, site, policy):
         echo(textwrap.fill(line, console.width, initial_indent="- ", subsequent_indent="  "))
 

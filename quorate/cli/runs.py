@@ -77,7 +77,7 @@ def _print_runs(asking: list[site_runs.OpenRun], to_do: list[Action], *, is_site
         stored = set()
     names = sorted(stored | {job.name for job in spool.jobs()})
     rows = [row for name in names if (row := _row(catalog, spool, name, to_do, is_stored=name in stored))]
-    to_do += run_rows.actions_of(rows)
+    to_do += run_rows.actions_of(rows, catalog.settings)
     if as_json:
         click.echo(json.dumps([_as_json(row.run) | run_rows.scores_as_json(row) for row in rows] or own, indent=2))
     else:

@@ -132,8 +132,11 @@ def list_sites(as_json: bool = False) -> None:
             echo(remark)
     else:
         echo(advise("no sites: `{}` or `{}` adds one", Command("site invite", "NAME"), Command("site add", "NAME")))
-    to_do = coordinator_actions() + actions({name: waiting.troubles for name, waiting in waits.items()})
-    to_do += [Action("approval", status.name, CHOOSE) for status in statuses if status.state == "waiting"]
+    undecided = [status.name for status in statuses if status.state == "waiting"]
+    troubles = {name: waiting.troubles for name, waiting in waits.items()}
+    to_do = coordinator_actions() + actions(troubles, undecided=undecided)
+    awaited = {action.who for action in to_do if action.kind == "absence"}
+    to_do += [Action("approval", name, CHOOSE) for name in undecided if name not in awaited]
     print_actions(list(dict.fromkeys(to_do)), as_json=as_json)
     if not as_json and (state := certificate_state(folder.path)):
         echo(f"\nthe certificate {state}")

@@ -4,11 +4,12 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
+from quorate.infra.settings import Settings
 from quorate.infra.terminal import formatting
 from quorate.infra.terminal.formatting import one_line
 from quorate.orchestrator.monitoring.actions import Action, actions
 from quorate.orchestrator.outcome import absences, private_scores, reviews
-from quorate.orchestrator.service.overview import NO_ROOM, obstacle
+from quorate.orchestrator.service.overview import NO_ROOM, obstacle, undecided_sites
 from quorate.orchestrator.service.spool import Job, Spool
 from quorate.orchestrator.storage.journal import read_short_names
 from quorate.orchestrator.storage.run_folder import FOLDER
@@ -94,9 +95,10 @@ def scores_as_json(row: Row) -> dict[str, object]:
     return {} if mean is None else {"scores": scores}
 
 
-def actions_of(rows: Iterable[Row]) -> list[Action]:
+def actions_of(rows: Iterable[Row], settings: Settings) -> list[Action]:
     """Who has to act for the runs that were not submitted. `actions_here` has those of the others."""
-    return actions({row.run.run: row.run.waiting.troubles for row in rows if row.run.waiting})
+    troubles = {row.run.run: row.run.waiting.troubles for row in rows if row.run.waiting}
+    return actions(troubles, undecided=undecided_sites(settings)) if any(troubles.values()) else []
 
 
 def footnotes(rows: list[Row]) -> Iterator[str]:

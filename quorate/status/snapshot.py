@@ -131,7 +131,7 @@ class Snapshots:
             found = self._with_runs(found, to_do, problems)
         except (QuorateError, OSError) as e:
             problems.append(str(e))
-        to_do += run_rows.actions_of(found.rows)
+        to_do += run_rows.actions_of(found.rows, self._settings)
         found = replace(found, problems=problems)
         self._latest = replace(found, to_do=[*map(str, to_do), *self._holdups(found, to_do), *warnings])
         self._next_at = time.monotonic() + REST * time.thread_time()

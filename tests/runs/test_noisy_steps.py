@@ -111,8 +111,9 @@ def test_a_parameter_that_would_couple_patients_is_refused(images: Path, written
 
 @pytest.mark.slow
 def test_a_late_update_of_the_opening_counts_in_no_later_round(tmp_path: Path, images: Path) -> None:
+    """Only without `min_updates` does the opening go on without a slow owner."""
     rounds = {"versions": 12, "in_flight": 4, "quorum": 2, "floor": 1, "grace_s": 0, "max_staleness": 3}
-    outcome = run(small(images, privacy=PRIVACY, rounds=rounds | {"min_updates": 1}, simulate=SLOW), tmp_path)
+    outcome = run(small(images, privacy=PRIVACY, rounds=rounds | {"min_updates": 0}, simulate=SLOW), tmp_path)
     late = [event.facts["base"] for event in events(outcome.events, "late")]
     rejected = [event.facts["base"] for event in events(outcome.events, "rejected")]
     assert min(late) >= 3  # the opening has a quarter of the rounds
@@ -145,4 +146,5 @@ def test_a_run_goes_on_from_an_earlier_gate_and_keeps_its_moments(tmp_path, monk
     assert moments
     assert all(torch.equal(before[name], after[name]) for name in moments)
     assert 0 < norm({name: t - before[name] for name, t in after.items()}) < norm(before)
-    assert any("start_from" in warning and "epsilon" in warning for warning in second.details.warnings) == bool(later)
+    is_warned = any("start_from" in warning and "epsilon" in warning for warning in second.details.warnings)
+    assert is_warned == ("privacy" in later and "privacy" not in earlier)

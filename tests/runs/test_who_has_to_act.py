@@ -304,8 +304,9 @@ def test_a_site_sees_a_run_wait_and_work_and_its_refusal_ends_the_wait(tmp_path,
 
     fill_disk(monkeypatch)
     assert "to do at this site: make room on the disk" in command("runs").stdout
-    head = command("approve", sha256, "--yes").stdout.splitlines()[:6]
-    assert [line.partition(":")[0] for line in head] == ["Run", "Asks you to", "Would leave", "Protection", "Risk", ""]
+    head = command("approve", sha256, "--yes").stdout.splitlines()[:7]
+    headings = ["Run", "Asks you to", "Would leave", "Your level", "Protection", "Risk", ""]
+    assert [line.partition(":")[0] for line in head] == headings
 
 
 def waiting_site(folder, monkeypatch, experiment):

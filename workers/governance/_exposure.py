@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator
 
 from quorate.schemas.disclosure import MOST_REVEALING, ExperimentJson, in_words, kinds
-from quorate.schemas.experiment import SiteData
+from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.objective import DEFAULT_METHODS
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import unit_word
@@ -13,6 +13,8 @@ SHOWS = "show whether an image was trained on, and its label, to anybody who has
 MASKS_DO_NOT_HELP = "masks do not prevent that: they only add the images of other sites to the sum"
 
 CLEAN_CAPTIONS = "privacy per image does not work with captions, so remove names and other secrets from them"
+
+NOISY_UPDATES = "All that they hold of the images is clipped, and has noise."
 
 CERTAIN_UP_TO = 1000
 LABELS_READ = {2000: 95, 5000: 75}
@@ -46,12 +48,18 @@ def _most_revealing(site: SiteData, *, has_captions: bool) -> ExperimentJson:
     return {**MOST_REVEALING, **required, **captions}
 
 
+def of_updates(experiment: Experiment, sends: str) -> str:
+    """What the updates of a run hold. sends: the method's own text, which tells of noise only in a private form."""
+    return NOISY_UPDATES if experiment.unit_privacy and not experiment.method_profile.private_form_of else sends
+
+
 def of_policy(policy: Policy, counts: Collection[int]) -> Iterator[str]:
     """The sentences for any run that this policy allows. counts: the training images of each client."""
+    if policy.level == "noise":
+        yield f"this site's policy requires privacy per {unit_word(policy.unit)}, which limits what updates show"
+        return
     yield f"the updates of the default method, logistic, are sums: they {SHOWS}"
-    if policy.epsilon:
-        yield f"this site's policy limits that, because it requires privacy per {unit_word(policy.unit)}"
-    elif policy.methods is not None and DEFAULT_METHODS["single_label"] not in policy.methods:
+    if policy.methods is not None and DEFAULT_METHODS["single_label"] not in policy.methods:
         yield "this site's policy does not allow logistic, but no method hides its images without privacy"
     else:
         yield from of_sums(counts)
@@ -60,12 +68,15 @@ def of_policy(policy: Policy, counts: Collection[int]) -> Iterator[str]:
 
 def of_captions(policy: Policy) -> Iterator[str]:
     """The same for a site with captions. The figures are those of `benchmarks.photos.captions`."""
+    if policy.level == "noise":
+        yield "this site's policy does not allow cca, the default method for captions, because its sums have no noise"
+        return
     yield (
         "the updates of cca, the default method for captions, are sums: anybody who has them and an image can tell "
         "whether it was used for training or validation, and can pick its caption from a list"
     )
     is_unlisted = policy.methods and DEFAULT_METHODS["captions"] not in policy.methods
-    if policy.epsilon or not policy.cross_validation or is_unlisted:
+    if not policy.cross_validation or is_unlisted:
         yield "this site's policy does not allow cca, but no method hides its images and captions without privacy"
         return
     yield "in a trial, sums of up to 1,900 images gave away nearly every image and caption"

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from quorate.infra.terminal.formatting import listed
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import canonical
+from quorate.schemas.disclosure import Kind, kinds
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.privacy import keeps_scores, unit_word
 from quorate.schemas.site_records import ApprovalRequest
@@ -21,7 +22,7 @@ def summary(request: ApprovalRequest, site: SiteData) -> dict[str, str]:
     return {
         "Run": f"{request.run}, with {', '.join(experiment.sites or ('this site',))}",
         "Asks you to": _task(experiment, site),
-        "Would leave": ", ".join([*bare, *_sent(experiment)]) + ("" if sends_images else "; no images"),
+        "Would leave": ", ".join([*bare, *_sent(experiment, site)]) + ("" if sends_images else "; no images"),
         "Your level": site.policy.level,
         "Protection": _protection(experiment, site) + exception,
         "Risk": "a black box under `endpoints` may see your images" if sends_images else _risk(experiment, site),
@@ -64,7 +65,9 @@ def _task(experiment: Experiment, site: SiteData) -> str:
     return f"train a joint model on {images}, with {experiment.method.name}"
 
 
-def _sent(experiment: Experiment) -> list[str]:
+def _sent(experiment: Experiment, site: SiteData) -> list[str]:
+    if experiment.privacy and site.policy.level == "noise":
+        return [kind for kind in kinds(experiment.model_dump(mode="json"), site.policy) if kind is not Kind.STATE]
     updates = [] if experiment.evaluate.all_images else ["updates"]
     scores = [] if keeps_scores(experiment.model_dump(mode="json")) else ["scores"]
     scores += ["noisy scores"] if experiment.evaluate.noisy_scores else []

@@ -14,7 +14,7 @@ from quorate.orchestrator.engine.core import owners, pauses, site_status, start,
 from quorate.orchestrator.engine.core.pauses import BUSY
 from quorate.orchestrator.engine.core.round_rule import deadline_at
 from quorate.orchestrator.engine.core.site_status import busy_sites
-from quorate.orchestrator.engine.core.state import RunState
+from quorate.orchestrator.engine.core.state import ASSUMED_IMAGES, RunState
 from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.experiment.preflight import needs_all_sites
 from quorate.orchestrator.privacy.key_holder_client import waits_announced_to
@@ -171,17 +171,24 @@ def _for_updates(state: RunState, now: float, needed_until: float | None) -> Eve
 
 
 def _given_up_at(state: RunState, tasks: Iterable[OpenTask]) -> float:
-    """When the last task is given up. A site that encodes has no limit, because each advance renews its time."""
+    """When the last task is given up. A site that encodes has no limit, because each advance renews its time.
+
+    Nor has one without a worker that would get hours for its task: unless it returns, it is offline long before.
+    """
     limits = [-inf]
     for task in tasks:
         status = state.status(task.site)
         if status.is_offline:
             limits.append(status.until)
-        elif state.notes(task).cause == Cause.STILL_ENCODING:
+        elif state.notes(task).cause == Cause.STILL_ENCODING or _seems_dead_with_hours(state, task):
             return inf
         else:
             limits.append(state.expires_at(task))
     return max(limits)
+
+
+def _seems_dead_with_hours(state: RunState, task: OpenTask) -> bool:
+    return state.images_of(task) >= ASSUMED_IMAGES and state.signs(task.site or "").lacks_worker
 
 
 def _for_results(state: RunState, now: float, needed_until: float | None) -> Event:

@@ -15,6 +15,7 @@ from quorate.orchestrator.engine.effects.first_estimate import checked_estimate
 from quorate.orchestrator.engine.effects.first_state import read_first_state
 from quorate.orchestrator.engine.effects.increments import with_width
 from quorate.orchestrator.experiment import fold_rules, label_rules, starting_model
+from quorate.orchestrator.experiment.earlier_privacy import total_note
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.experiment.renamed_classes import Renames
 from quorate.schemas.advice import for_caller
@@ -133,6 +134,8 @@ def read_model(context: Context, blob: BlobRef) -> State:
     model, warnings = read_first_state(context.runtime.blobs, blob, LARGEST_STATE)
     for warning in (*warnings[:MOST_WARNINGS], *plan.warnings, *privacy_warnings(plan)):
         context.warn(for_caller(warning)[:1000])  # for `train`, the report names items instead of files
+    if total := total_note(plan.experiment):
+        context.note(total)
     _check_clients(context, model.assignment)
     return model
 
