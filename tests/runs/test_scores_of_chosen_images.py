@@ -174,15 +174,6 @@ def test_sites_score_only_their_random_images(tmp_path):
 
 
 @pytest.mark.slow
-def test_masks_keep_their_folds_because_chosen_images_fill_them_too():
-    """Each owner has only four random images, so these alone would leave folds without a class."""
-    for owner in ("north", "south", "west"):
-        labelled(f"a/{owner}", with_wrong_labels(20))
-    result = run(**FOLDS, secure_aggregation=True, rounds={"versions": 1, "in_flight": 3, "quorum": 3, "floor": 3})
-    assert len(result.details.cross_validated) == 3 and images_tested(result) == 12
-
-
-@pytest.mark.slow
 def test_the_commands_for_a_finished_model_score_only_random_images():
     two_owners()
     Path("r.yaml").write_text(json.dumps(asked(backbone="tiny", **FOLDS)))

@@ -31,7 +31,8 @@ def fedprox(**params):
 
 
 def at_sites(sites, name, versions=2, **params):
-    return sites.run(name, method=fedprox(**params), evaluate={"alone": False}, rounds={"versions": versions}).report
+    rounds = {"versions": versions, "keep_sums": True}
+    return sites.run(name, method=fedprox(**params), evaluate={"alone": False}, rounds=rounds).report
 
 
 @pytest.mark.slow

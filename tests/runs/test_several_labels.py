@@ -118,7 +118,7 @@ def test_evaluate_thresholds_keeps_its_meaning_also_in_the_file_of_the_run(spec,
 def test_masks_leave_out_a_label_that_too_few_sites_record(tmp_path):
     outcome = Hospitals(tmp_path, ONE_RECORDS_STARS).run(**MASKS)
     assert [c.name for c in outcome.report.classes] == list(TWO) and outcome.report.scores.auc > 0.99
-    assert len(outcome.tensors["all"]["solver.candidates"]) == 2
+    assert len(outcome.tensors["all"]["weight"]) == len(TWO) + 1
     assert any("does not learn star" in warning for warning in outcome.report.warnings)
 
 

@@ -15,7 +15,7 @@ from tests.support.mini_clip import save_with_inner_blocks
 from tests.support.site_federation import Federation, ledger_of
 from tests.support.toys import paint
 
-ROUNDS = {"versions": 1, "staleness": {"name": "constant"}}
+ROUNDS = {"versions": 1, "keep_sums": True, "staleness": {"name": "constant"}}
 LOGISTIC = {"method": {"name": "logistic"}, "evaluate": {"alone": False}, "rounds": ROUNDS}
 FEATURES = 30 * 16 * 2
 """Bytes at a site: 30 images with 16 numbers in float16."""

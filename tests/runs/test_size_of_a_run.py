@@ -146,11 +146,12 @@ def test_auto_is_settled_by_the_images_of_the_sites(most, tested, tmp_path, monk
     monkeypatch.setattr(Resources, "read_setting", noting)
     monkeypatch.setattr(fold_rules, "MOST_CROSS_VALIDATED", most)
     federation = Federation(tmp_path)
-    first = federation.run(**AUTO)
+    rounds = ROUNDS | {"keep_sums": True}
+    first = federation.run(**AUTO | {"rounds": rounds})
     said = "all owners keep the plain split, without folds: 60 images gain little from folds"
     assert (said in notes(first)) == (most < 60)
     monkeypatch.setattr(fold_rules, "MOST_CROSS_VALIDATED", 119 - most)  # a run that goes on keeps its choice
-    outcome = federation.run(**AUTO | {"rounds": ROUNDS | {"versions": 3}})
+    outcome = federation.run(**AUTO | {"rounds": rounds | {"versions": 3}})
     assert outcome.report.version == 3 and not any("split" in warning for warning in outcome.report.warnings)
     assert {e.facts["examples"] for e in outcome.events if e.event == "evaluated"} == {tested}
     assert set(seen) == ({"auto"} if most == 60 else {"auto", False})

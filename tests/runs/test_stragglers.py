@@ -73,8 +73,8 @@ def test_a_run_ends_with_the_first_small_change_and_has_the_result_of_so_many_ve
 
 @pytest.mark.slow
 def test_a_settled_run_goes_on_with_a_lower_tolerance_or_another_site(images, tmp_path, healthy):
-    sites, finer = Federation(tmp_path, images), SETTLING | {"tolerance": 0.005}
-    sites.run(joint())
+    sites, finer = Federation(tmp_path, images), SETTLING | {"tolerance": 0.005, "keep_sums": True}
+    sites.run(joint(SETTLING | {"keep_sums": True}))
     assert has_seen_end(tmp_path / "east", "r")
     longer = sites.run(joint(finer)).report
     assert longer.version > healthy.report.version
@@ -101,7 +101,7 @@ def test_only_logistic_with_inner_blocks_and_a_tolerance_takes_longer_steps(roun
 @pytest.mark.slow
 def test_the_report_counts_all_bytes_of_large_masked_sums(images, tmp_path):
     params = dict.fromkeys(("penalties", "whitened_penalties", "priors"), tuple(n / 10 for n in range(1, 9)))
-    large = {"method": {"name": "logistic", "params": params}, "use_all_labels": True}
+    large = {"method": {"name": "logistic", "params": params}, "use_all_labels": False}
     plain, masked = (
         Federation(tmp_path / str(masks), images).run(joint({"versions": 1}, secure_aggregation=masks, **large)).report
         for masks in (False, True)

@@ -113,8 +113,9 @@ class Solver:
 
     def points(self, x: torch.Tensor) -> torch.Tensor:
         """Features (N, D) -> points of length 1, (N, W)."""
-        sums = x.new_zeros(len(x), len(self.centre)).index_add(1, self.places.long(), x[:, self.columns.long()])
-        return functional.normalize(sums, dim=1)
+        sums, numbers = x.new_zeros(len(self.centre), len(x)), x[:, self.columns.long()].T
+        sums.index_put_((self.places.long(),), numbers, accumulate=True)  # on a GPU, `index_add` has no fixed order
+        return functional.normalize(sums.T.contiguous(), dim=1)
 
     def step_size(self, noise: float) -> float:
         """Return the factor of a summed gradient. noise: that in one round's sum."""
