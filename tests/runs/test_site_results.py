@@ -118,12 +118,14 @@ def test_a_site_exports_with_its_own_figures_only(federation):
 
 
 @pytest.mark.slow
-def test_a_sites_export_of_a_private_run_says_that_its_figures_are_exact(federation):
+def test_only_an_owners_export_of_a_private_run_has_exact_figures_and_says_so(federation):
     privacy = {"unit": "image", "epsilon": 3}
     federation.run(model={"backbone": {"name": "tiny"}}, method={"name": "clipped_logistic"}, privacy=privacy)
-    for source, to in (("r", "own"), ("own", "copy")):
-        said, card = command("export", source, "--to", to), Path(to, "README.md").read_text()
-        assert "on the owners' test images" in card and "epsilon 3 at delta 1e-05. This covers the tensors." in card
+    said, card = command("export", "r", "--to", "joint"), Path("joint/README.md").read_text()
+    assert "kept their exact scores" in card and "epsilon 3 at delta 1e-05. This covers the tensors." in card
+    assert "are exact" not in card + said.stdout
+    for *source, to in (("r", "--owner", "north", "own"), ("own", "copy")):
+        said, card = command("export", *source, "--to", to), Path(to, "README.md").read_text()
         for text in (card, " ".join(said.stdout.split())):
             assert "counts and scores are exact, and so are the model's temperature and thresholds" in text
 

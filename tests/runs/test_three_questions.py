@@ -166,13 +166,12 @@ def test_sites_that_allow_it_score_each_other_s_models_as_a_simulation_would(tmp
                 draw(tmp_path / site / "images" / part / name, shifted, 6, seed + len(part) * 10 + ord(site[0]) * 100)
         shutil.copytree(tmp_path / site / "images", tmp_path / "pool" / site)
     federation, changes = both_sharing(tmp_path, **SHARES), {"method": {"name": "logistic"}, "evaluate": {"every": 1}}
-    asked = federation.run(**changes).report.benefit.other_owners
+    asked = federation.run(**changes, rounds={"keep_sums": True}).report.benefit.other_owners
     simulated = run("pool", "{owner}/{split}/{class}/*").details.benefit.other_owners
     assert {name: d.before for name, d in asked.owners.items()} == {n: d.before for n, d in simulated.owners.items()}
     assert asked.mean.before < 0.7 and asked.models == 1
-    assert (
-        federation.run(**changes, rounds={"versions": 3}).report.benefit.other_owners.mean.before == asked.mean.before
-    )
+    longer = federation.run(**changes, rounds={"versions": 3, "keep_sums": True}).report
+    assert longer.benefit.other_owners.mean.before == asked.mean.before
     (line,) = own_models(tmp_path / "north")
     assert line.bytes == (tmp_path / "blobs" / line.to).stat().st_size
     assert "1 own model left for other sites" in command("ledger", "--data", "north/site.yaml").stdout

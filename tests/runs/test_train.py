@@ -126,10 +126,8 @@ def test_an_argument_that_is_not_used_is_warned_of_in_a_quiet_call(
     owners: dict[str, Any], capsys: pytest.CaptureFixture[str]
 ) -> None:
     quiet: dict[str, Any] = {"rounds": {"versions": 1}, "verbose": False}
-    quorate.train(owners, method="lora", epsilon=3, privacy={"epsilon": 8}, backbone="tiny", model=TOY, **quiet)
+    quorate.train(owners, epsilon=3, privacy={"epsilon": 8}, backbone="tiny", model=TOY, **quiet)
     printed = capsys.readouterr().err
-    assert all(
-        f"warning: {asked} is not used" in printed for asked in ("method='lora'", "epsilon=3", "backbone='tiny'")
-    )
-    quorate.init("images", method="fedavg", backbone="tiny", epsilon=3, verbose=False)
-    assert "method='fedavg' is not used" in capsys.readouterr().err
+    assert all(f"warning: {asked} is not used" in printed for asked in ("epsilon=3", "backbone='tiny'"))
+    with pytest.raises(quorate.ConfigError, match=r"method lora .* use logistic, fedclip"):
+        quorate.init("images", method="lora", backbone="tiny", epsilon=3, verbose=False)

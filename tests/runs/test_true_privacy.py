@@ -172,7 +172,7 @@ def test_a_simulation_warns_of_copies_and_answers_for_more_versions_with_its_bud
         said = refusal(*again, f"rounds.versions={versions}")
         assert "in rounds.versions:" in said and "spent epsilon 3 of 3" in said and both in said
     assert "in privacy.epsilon:" in refusal(*again, "privacy.epsilon=8")
-    assert both in refusal("run", "own.yaml", "--set", "start_from=r")
+    assert both in command("run", "own.yaml", "--name", "later", "--set", "start_from=r")
     assert both in command("run", "runs/r/experiment.yaml", "--resume", "r", "--set", "rounds.versions=9")
     with pytest.raises(ConfigError, match=rf"rounds.versions: .*{both}"):
         quorate.run(yaml.safe_load(file.read_text()) | {"rounds": {"versions": 9}}, name="r")
