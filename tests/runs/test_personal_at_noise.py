@@ -184,6 +184,7 @@ def test_a_site_adapts_fedclip_too_whatever_the_experiment_asks_for(tmp_path: Pa
     images = sites.images / "north" / "blue"
     assert _predicted("r", images) == _predicted("r", images, "--owner", "north")
     assert _row(sites)["personal"] > 0.8
+    assert "five gates" not in _card(tmp_path / "export")
 
 
 def test_a_noisy_joint_model_cannot_overrule_a_sure_own_one_but_adds_the_classes_that_the_owner_lacks() -> None:

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator
 
-from quorate.schemas.disclosure import MOST_REVEALING, ExperimentJson, in_words, kinds
+from quorate.schemas.disclosure import MOST_REVEALING, NOISY_UPDATES, ExperimentJson, in_words, kinds
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.objective import DEFAULT_METHODS
 from quorate.schemas.policy import Policy
@@ -14,7 +14,6 @@ MASKS_DO_NOT_HELP = "masks do not prevent that: they only add the images of othe
 
 CLEAN_CAPTIONS = "privacy per image does not work with captions, so remove names and other secrets from them"
 
-NOISY_UPDATES = "All that they hold of the images is clipped, and has noise."
 
 CERTAIN_UP_TO = 1000
 LABELS_READ = {2000: 95, 5000: 75}

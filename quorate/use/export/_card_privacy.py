@@ -6,13 +6,14 @@ from math import sqrt
 from quorate.infra.plugins import plugin_class
 from quorate.orchestrator.privacy.budget import group_epsilon
 from quorate.schemas.adapter import AdapterFacts
-from quorate.schemas.disclosure import in_words
+from quorate.schemas.disclosure import NOISY_UPDATES, in_words
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.protection import about_levels
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.migrations import reports as stored_reports
 from quorate.schemas.policy import Policy
-from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent, unit_word
+from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent, keeps_scores, unit_word
 from quorate.schemas.report import Report
 from quorate.use.export._markdown import text
 
@@ -54,7 +55,8 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
     """The paragraphs."""
     experiment = started.experiment
     transforms = ", ".join(t["name"] for t in experiment.get("transforms", ())) or "none"
-    sites, sends = experiment.get("sites") or (), plugin_class("quorate.learning.methods", facts.method.name).sends
+    sites = experiment.get("sites") or ()
+    sends = _updates(facts.method.name, has_noise=keeps_scores(experiment))
     yield "## Privacy"
     source = "this site" if started.site else "a site"
     if not sites:
@@ -131,3 +133,11 @@ def _guarantees_of_sites(spent: PrivacySpent, sites: Sequence[str], evaluations:
 
 def _epsilon(spent: PrivacySpent, norms: float) -> str:
     return f"epsilon is at most {group_epsilon(spent, norms):g}"
+
+
+def _updates(method: str, *, has_noise: bool) -> str:
+    """What they hold. A method's own text tells of noise only in a private form."""
+    if has_noise and not profile_of(method).private_form_of:
+        return NOISY_UPDATES
+    sends: str = plugin_class("quorate.learning.methods", method).sends
+    return sends
