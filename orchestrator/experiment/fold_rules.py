@@ -7,12 +7,11 @@ With `evaluate.error_rate`, the validation images stay out of the folds, and all
 `start_from` half of them do, and the others help to choose the settings.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 
-from quorate.orchestrator.experiment.draft import Draft, Note, Respelling
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Split
-from quorate.schemas.splits import FOLDS_ISOLATE, EarlierRun
+from quorate.schemas.splits import EarlierRun
 
 PLAIN_SPLIT = "all owners keep the plain split, without folds"
 
@@ -44,13 +43,3 @@ def against_auto(experiment: Experiment, owners: Collection[Split], classes: int
     images, training = sum(split.images for split in owners), sum(split.train > 0 for split in owners)
     inner = experiment.model.inner_blocks
     return too_large_for_folds(images=images, classes=classes, owners=training, has_inner_blocks=inner)
-
-
-def drop_for_masks(draft: Draft) -> Iterator[Respelling | Note]:
-    """Turn `use_all_labels` off if the run has masks without noise. It only ever asks for folds where they are safe."""
-    experiment = draft.experiment
-    if not (experiment.use_all_labels and experiment.secure_aggregation) or experiment.privacy:
-        return
-    yield Respelling(experiment.with_all_labels(False))
-    if draft.is_written("use_all_labels") and not experiment.chooses_folds:
-        yield Note(f"{PLAIN_SPLIT}, because {FOLDS_ISOLATE} (leave out use_all_labels)")

@@ -11,6 +11,7 @@ from quorate.learning.method import Traits
 from quorate.orchestrator.experiment import presets, starting_model
 from quorate.orchestrator.experiment.adjustments import first_reason
 from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Conflict, Draft, Note, Respelling, with_rounds
+from quorate.orchestrator.experiment.fold_rules import PLAIN_SPLIT
 from quorate.orchestrator.experiment.inherited_params import inheriting
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.straggler_policy import against_latest_models
@@ -19,6 +20,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, with_default, with_fit, with_unset, with_values
 from quorate.schemas.privacy import MAX_PARTICIPATIONS, unit_word
 from quorate.schemas.rounds import COUNTS, MAX_CLIENTS_PER_TASK
+from quorate.schemas.splits import FOLDS_ISOLATE
 from quorate.schemas.staleness import Constant
 from quorate.schemas.zero_shot_share import unmixed
 
@@ -218,3 +220,13 @@ def share_tasks(draft: Draft) -> Iterator[Change]:
     if is_open and draft.method.trains_together:
         count = min(max(1, e.rounds.in_flight // GPU_TASKS), MAX_CLIENTS_PER_TASK)
         yield Change(with_rounds(e, clients_per_task=count), "a GPU trains several owners at once")
+
+
+def no_folds_with_masks(draft: Draft) -> Iterator[Respelling | Note]:
+    """Turn `use_all_labels` off if the run has masks without noise. It only ever asks for folds where they are safe."""
+    experiment = draft.experiment
+    if not (experiment.use_all_labels and experiment.secure_aggregation) or experiment.privacy:
+        return
+    yield Respelling(experiment.with_all_labels(False))
+    if draft.is_written("use_all_labels") and not experiment.chooses_folds:
+        yield Note(f"{PLAIN_SPLIT}, because {FOLDS_ISOLATE} (leave out use_all_labels)")

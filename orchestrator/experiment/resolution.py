@@ -11,7 +11,6 @@ from dataclasses import replace
 from quorate.learning.unused_params import is_changed
 from quorate.orchestrator.experiment import (
     backbone_choice,
-    fold_rules,
     following,
     masked_steps,
     method_defaults,
@@ -52,7 +51,7 @@ STEPS: tuple[Callable[[Draft], Iterable[Outcome]], ...] = (
     method_defaults.fit_to_standardised,
     masked_steps.raise_epochs,
     following.drop_latest_models,
-    fold_rules.drop_for_masks,
+    following.no_folds_with_masks,
     following.drop_folds,
     following.keep_validation_images,
     following.drop_long_tasks,

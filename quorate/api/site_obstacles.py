@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from quorate.infra.terminal.formatting import listed
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.site_terms import SiteTerms, lacking_enrolment
@@ -29,12 +30,13 @@ def _against(experiment: Experiment, site: str, terms: Mapping[str, SiteTerms]) 
     own = terms[site]
     if own.policy.level == "noise" and not experiment.unit_privacy and not _takes_noise(experiment):
         message = f"the level noise rules out this run of method {experiment.method.name}"
-        yield Refused(message, hint="let `quorate init` write one with noise, or ask the owner for a lower level")
+        hint = advise("let `{}` write one with noise, or ask the owner for a lower level", Command("init"))
+        yield Refused(message, hint=hint)
     yield from refusals.of_experiment(own, experiment)
     if experiment.secure_aggregation and site in lacking_enrolment(terms):
-        yield Refused("the key holder takes only enrolled sites", hint=f"there: quorate key-holder enrol {site}")
+        yield Refused("the key holder takes only enrolled sites", hint="there: " + Command("key-holder enrol", site))
     if experiment.secure_aggregation and own.is_enrolled_elsewhere:
-        hint = f"enrol it again at the present one: quorate key-holder enrol {site}"
+        hint = "enrol it again at the present one: " + Command("key-holder enrol", site)
         yield Refused("this site is enrolled with another key holder", hint=hint)
 
 

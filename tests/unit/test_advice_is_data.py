@@ -28,6 +28,8 @@ STORED = (
     "orchestrator.privacy.key_holder",
     "workers.execution.failures",
     "workers.governance.gate",
+    "workers.governance.masks",
+    "workers.governance.questions",
     "workers.governance.refusals",
 )
 """Modules and packages whose text is stored or sent. It has no values then, so `HostCommands` searches it."""

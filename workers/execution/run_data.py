@@ -51,7 +51,7 @@ class RunData:
         self._setting, self._run, self._cache = setting, run, cache
         privacy, self._site = setting.experiment.unit_privacy, site.data if site else None
         if site and privacy and setting.experiment.evaluate.all_images:
-            hint = "send its owner an export, to run `quorate evaluate` there"
+            hint = advise("send its owner an export, to run `{}` there", Command("evaluate"))
             raise Refused("privacy per image or group does not cover scores on all images", hint=hint)
         if site and privacy:
             choice.require_same(site.data.private, run, setting)
