@@ -228,7 +228,8 @@ NOISY_COUNTS = Disclosure(
     "noisy counts of the last model's and zero-shot's right and wrong answers, which epsilon covers",
     {"ClientResult": "noisy_counts", "NoisyCounts": "outcomes classes noise"},
     kind=Kind.NOISY,
-    when="with `evaluate.noisy_scores`; per class unless the policy has `per_class: false` or a `min_count`",
+    when="with `evaluate.noisy_scores`, except of a personal model without noise; "
+    "per class unless the policy has `per_class: false` or a `min_count`",
     is_sent=lambda experiment: experiment.get("evaluate", {}).get("noisy_scores"),
 )
 ENCODED = Disclosure(

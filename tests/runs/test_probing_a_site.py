@@ -3,8 +3,10 @@
 import json
 from itertools import count
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
+from celery.exceptions import SoftTimeLimitExceeded
 from PIL import Image
 
 from quorate.compute.tensors import pack, unpack
@@ -99,6 +101,28 @@ def test_a_failure_after_the_noise_costs_as_much_as_an_update(keys: dict, tmp_pa
     probe.begin(8, **keys)
     assert probe.ask("train", probe.model(), outputs={})["code"] == "client"
     assert probe.spent() == pytest.approx(8, abs=0.01)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("keys", [{}, {"method": {"name": "fedavg"}, "model": PLAIN}], ids=["one sum", "noisy steps"])
+def test_failures_before_and_after_an_update_cost_nothing_more(keys: dict, tmp_path: Path) -> None:
+    probe = Probe(tmp_path)
+    probe.begin(8, **keys)
+    model = probe.model()
+    answers = [probe.ask("train", model, **slot) for slot in ({"outputs": {}}, {}, {"outputs": {}})]
+    assert ["results" in answer for answer in answers] == [False, True, False]
+    assert probe.spent() == pytest.approx(8, abs=0.01)
+
+
+@pytest.mark.slow
+def test_steps_that_take_too_long_cost_nothing_and_may_be_taken_again(tmp_path: Path) -> None:
+    probe = Probe(tmp_path)
+    probe.begin(8, method={"name": "fedavg"}, model=PLAIN)
+    model = probe.model()
+    with patch("quorate.learning.local.local_update", side_effect=SoftTimeLimitExceeded):
+        assert probe.ask("train", model)["cause"] == "deadline"
+    assert probe.spent() == 0
+    assert probe.ask("train", model)["results"]
 
 
 @pytest.mark.slow

@@ -152,7 +152,7 @@ def test_a_damaged_line_is_named_and_leaves_the_spent_epsilon_unknown(tmp_path, 
     shown = command("ledger")
     assert shown.exit_code == 1 and "next" in shown.stdout and "first line 2" in shown.stderr
     with pytest.raises(LedgerError, match="spent epsilon is unknown"):
-        ledger.charges()
+        ledger.spending()
 
 
 def test_writers_at_the_same_time_lose_no_line(tmp_path):

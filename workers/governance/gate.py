@@ -127,7 +127,7 @@ class Gate:
 
     def expect_update(self) -> None:
         """Likewise charge a failure to encode or mask an answer. Its numbers are on record, so it counts once."""
-        self._unpaid = self._unpaid or self._charge(self._task.question)
+        self._unpaid = self._charge(self._question)
 
     def allowed_part(self, message: Message) -> Message:
         """The part of a message about the current task that may leave."""
@@ -183,8 +183,7 @@ class Gate:
             content = json.loads(body)
             what: Sent = "answer" if author == "manifest" else "refusal" if content.get("refused") else "failure"
             self._facts |= {"run": run, "task_id": content.get("task_id", "")}
-            is_charged = self.site.policy.epsilon and content.get("code") == "client"  # the machine causes all others
-            charge = self._unpaid if is_charged else {}
+            charge = self._unpaid if self.site.policy.epsilon and _may_follow_from_noise(content) else {}
             self._record(what, "stream", data, content=content, **charge)
         return self._stream.append(run, author, body)
 
@@ -214,7 +213,13 @@ class Gate:
             return {}
         tensors = safetensors.deserialize(update)  # type: ignore[no-untyped-call, unused-ignore]
         numbers = {name: digest(t["data"]) for name, t in tensors if name != "sealed_seed"}
-        return self._charge(digest(canonical([self._task.question, numbers])))
+        return self._charge(f"{self._question}-{digest(canonical(numbers))}")
+
+    @property
+    def _question(self) -> str:
+        """What a task asks. A share of the noise is sized for the floor."""
+        experiment = self._experiment
+        return digest(canonical([self._task.question, experiment.secure_aggregation and experiment.rounds.floor]))
 
     def _charge(self, release: str) -> dict[str, object]:
         """The fields of a line that spends the noise of this task; none without privacy per unit."""
@@ -253,3 +258,8 @@ class Gate:
 
 def _training(owners: Iterable["Owner"]) -> list["Owner"]:
     return [owner for owner in owners if len(owner.parts.train)]
+
+
+def _may_follow_from_noise(answer: dict[str, Any]) -> bool:
+    """Whether it is a failure that is neither a refusal, nor due to the machine or the time."""
+    return answer.get("code") == "client" and not (answer.get("refused") or answer.get("cause"))

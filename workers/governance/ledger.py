@@ -92,10 +92,6 @@ class Ledger:
                     found = record.split_numbers
         return found
 
-    def charges(self) -> Charges:
-        """The whole budget of each run that has spent some."""
-        return {key: run.epsilon for key, run in self.spending().runs.items()}
-
     def spending(self) -> Spending:
         """What all runs have spent. It reads only the lines that are new, and none may be damaged."""
         for line in self._lines(self._position):

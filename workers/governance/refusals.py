@@ -5,7 +5,6 @@ The reasons are made of the policy and the experiment, and of no data. The hints
 
 from collections.abc import Iterable, Iterator
 from itertools import chain
-from math import fsum
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -100,8 +99,9 @@ def of_backbone(policy: Policy, backbone: Choice) -> Iterator[Refused]:
 
 def of_release(spending: Spending, record: SentRecord, privacy: Privacy) -> Iterator[Refused]:
     """Whether an update stays within the epsilon of its run, even if the record of the answers is out of date."""
-    earlier = spending.runs.get((record.run, record.experiment), RunSpending()).updates
-    if fsum((earlier | {record.release: record.cost}).values()) > cost_of(privacy.epsilon, privacy.delta) * ROUNDING:
+    after = RunSpending(updates=dict(spending.runs.get((record.run, record.experiment), RunSpending()).updates))
+    after.add_update(record)
+    if after.training_cost > cost_of(privacy.epsilon, privacy.delta) * ROUNDING:
         yield Refused(f"another update would take this site beyond epsilon {privacy.epsilon:g} in run {record.run}")
 
 

@@ -44,6 +44,22 @@ class RunSpending:
         """Whether it has just sent an update. A site is not told when a run fails or is cancelled."""
         return self.last is not None and not self.scores and datetime.now(UTC) - self.last.time < ACTIVE
 
+    @property
+    def has_sent(self) -> bool:
+        """Whether an update has left."""
+        return self.is_charged_whole or self.last is not None
+
+    def add_update(self, record: SentRecord) -> None:
+        """Count it in the place of an earlier failure to send it, whose release is the first part of its own."""
+        self.updates.pop(record.release.partition("-")[0], None)
+        self.updates[record.release] = record.cost
+        self.last = record
+
+    def add_failure(self, record: SentRecord) -> None:
+        """Count a failure that noisy numbers may have caused, unless their update is paid for."""
+        if not any(release.startswith(record.release) for release in self.updates):
+            self.updates[record.release] = record.cost
+
     def completed(self) -> "RunSpending":
         """Return what it will have spent after all its rounds."""
         delta = self.last and self.last.delta
@@ -79,8 +95,10 @@ class Spending:
         run.epsilon = record.epsilon
         if not record.noise_multiplier:
             run.is_charged_whole = True
-        elif record.what == "update" or record.kind == "train":  # a failure after noisy steps is charged too
-            run.updates[record.release], run.last = record.cost, record
+        elif record.kind == "train" and record.what == "failure":
+            run.add_failure(record)
+        elif record.what == "update":
+            run.add_update(record)
         else:
             run.scores[record.release] = record
 

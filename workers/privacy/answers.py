@@ -55,11 +55,7 @@ class Answers:
         with self._transaction() as db:
             if earlier := db.execute(f"SELECT contents, data {OWN} AND question = ?", (*own, question)).fetchone():
                 return self._repeated(*earlier)
-            if not db.execute("SELECT 1 FROM answers WHERE run = ?", (self.run,)).fetchone():
-                self._check_new_run()
-            if db.execute(f"SELECT 1 {OWN} AND contents != ?", (*own, self.contents)).fetchone():
-                self._check_no_counts()
-            self._check([noise_multiplier, *(z for (z,) in db.execute(f"SELECT noise_multiplier {OWN}", own))])
+            self._check_new(db, noise_multiplier)
             answer = make()
             row = (*own, question, self.contents, noise_multiplier, pack(answer))
             db.execute("INSERT INTO answers VALUES (?, ?, ?, ?, ?, ?)", row)
@@ -72,6 +68,11 @@ class Answers:
             query = f"SELECT contents, data {OWN} AND question = ?"
             found = db.execute(query, (self.run, self.client, self._key(question))).fetchone()
         return self._repeated(*found) if found else None
+
+    def check_new(self, noise_multiplier: float) -> None:
+        """Raise Refused if there may be no new answer with this noise. Raises StoreError."""
+        with self._transaction() as db:
+            self._check_new(db, noise_multiplier)
 
     def has_same_data(self) -> bool:
         """Whether there are answers, and all are of today's training data. If not, a test image may be in one."""
@@ -88,9 +89,18 @@ class Answers:
         self.on_answer()
         return unpack(data)
 
+    def _check_new(self, db: sqlite3.Connection, noise_multiplier: float) -> None:
+        own = (self.run, self.client)
+        if not db.execute("SELECT 1 FROM answers WHERE run = ?", (self.run,)).fetchone():
+            self._check_new_run()
+        if db.execute(f"SELECT 1 {OWN} AND contents != ?", (*own, self.contents)).fetchone():
+            self._check_no_counts()
+        self._check([noise_multiplier, *(z for (z,) in db.execute(f"SELECT noise_multiplier {OWN}", own))])
+
     def _check_new_run(self) -> None:
         """The ledger charges a run only once, so the loss of this record must not renew the budget."""
-        if any(run == self.run for run, _ in Ledger(self.private).charges()):
+        runs = Ledger(self.private).spending().runs
+        if any(run == self.run and own.has_sent for (run, _), own in runs.items()):
             raise Refused(f"this site has no record of what is left of the budget of run {self.run}", hint=NEW_NAME)
 
     def _check_no_counts(self) -> None:

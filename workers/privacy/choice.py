@@ -11,14 +11,18 @@ from quorate.infra.disk.files import move_once, store_errors, write_whole
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import Setting
-from quorate.workers.governance.approvals import experiment_hash
+from quorate.workers.governance.approvals import terms_of
+
+_CHOOSE_NOTHING = ("method", "model", "public", "start_from", "use_all_labels")
+"""These keys may hold paths, which move. What follows from them for the images is in the setting."""
 
 
 def choice_of(setting: Setting) -> dict[str, str]:
     """Return a hash of what a run knows at its start, and one of what it has agreed on since."""
     experiment = setting.experiment
     earlier = setting.earlier and setting.earlier.model_dump(mode="json")
-    start = [experiment_hash(experiment.with_all_labels(False)), earlier]
+    terms = {key: value for key, value in terms_of(experiment).items() if key not in _CHOOSE_NOTHING}
+    start = [terms, experiment.legacy, earlier]
     agreed = [setting.classes, setting.left_out_labels, experiment.use_all_labels]
     return {"start": digest(canonical(start)), "agreed": digest(canonical(agreed))}
 

@@ -43,6 +43,8 @@ def noisy_update(
     multiplier = task.protection.noise_multiplier if task.protection else 0.0
     if answers and (earlier := answers.earlier(task.question)):
         return NoisyUpdate.of(earlier)
+    if answers:
+        answers.check_new(multiplier)
     before_draw()
     record = _record(method.train(with_noise(client, multiplier)))  # it may take long, so it holds no lock
     return NoisyUpdate.of(answers.once(task.question, multiplier, lambda: record) if answers else record)
