@@ -5,7 +5,7 @@ readers skip it and the next writer removes it.
 """
 
 import os
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -25,14 +25,6 @@ FILE = ".ledger.jsonl"
 """No run has this name, so it cannot clash with a folder of private state."""
 
 BLOCK = 65_536
-
-Charges = dict[tuple[str, str], float]
-"""The epsilon of each run that has sent something, by its name and the hash of its experiment."""
-
-
-def charges_in(records: Iterable[SentRecord]) -> Charges:
-    """What the runs in these lines have spent. A run counts once, however often it is resumed."""
-    return {(record.run, record.experiment): record.epsilon for record in records if record.epsilon}
 
 
 class Ledger:
