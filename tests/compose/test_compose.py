@@ -357,7 +357,8 @@ def test_a_site_in_a_container_joins_through_the_gateway_and_gets_a_model(public
     compose("up", "--detach", "--no-build", "--wait", "flower", timeout_s=300)
     assert ">online<" in live_page(flower_password(), 'data-owner="north"')
     assert "north is online" in compose("exec", "-T", "site", "quorate", "join", "--health")
-    assert re.search(r"(?m)^joint .* noise ", compose("exec", "-T", "site", "quorate", "ledger"))
+    *_, sent = json.loads(compose("exec", "-T", "site", "quorate", "ledger", "--json"))
+    assert (sent["run"], sent["protection"], sent["epsilon"]) == ("joint", ["noise"], 8)
     assert not inspected(containers("site"))[0]["HostConfig"]["PortBindings"]
 
 
