@@ -164,6 +164,7 @@ def test_a_site_that_returns_after_its_keys_gets_the_model_from_a_resumed_run(si
     sites.run(experiment)
     bus: Any = sites.runtime().bus  # with new keys
     assert "--resume r" in work() and 1 not in kept.versions("r")
+    sites.sent.clear()
     sites.run(experiment)
     assert [task.task_id for task in sites.sent if "deliver" in task.task_id] == ["v1-deliver-south"]
     assert "--resume" not in work() and kept.has_final("r")

@@ -178,7 +178,7 @@ def with_shared_captions() -> dict:
         ),
         (with_divided_groups, {}, " of owner 'north'"),
         (with_shared_captions, {}, " of owner 'south'"),
-        (lambda: {"north": items(1) + items(1)[:1], "south": items(2)}, {"epsilon": 3}, "of owner 'north'"),
+        (lambda: {"north": items(1), "south": items(2) + items(1)[:1]}, {"epsilon": 3}, "of owner 'north'"),
     ],
 )
 def test_a_warning_of_train_names_the_item_and_never_the_copy(owners, more, named, capsys):

@@ -95,7 +95,8 @@ def test_only_the_first_update_carries_the_moments(images, tmp_path):
 
 
 def test_masks_do_not_change_the_candidates(images, tmp_path):
-    plain, masked = (run(logistic(images, {}, secure_aggregation=m), tmp_path / str(m)) for m in (False, True))
+    made = {m: logistic(images, {}, secure_aggregation=m, use_all_labels=False) for m in (False, True)}
+    plain, masked = (run(experiment, tmp_path / str(m)) for m, experiment in made.items())
     torch.testing.assert_close(
         masked.tensors["all"]["solver.candidates"], plain.tensors["all"]["solver.candidates"], atol=0.01, rtol=0
     )

@@ -86,8 +86,8 @@ def test_without_min_updates_only_the_last_evaluation_gets_more_time(images, tmp
 def test_a_site_reports_each_kind_of_its_work(tmp_path, monkeypatch):
     images, reported = paint(tmp_path / "images", domains=SITES, per_class=7), set()  # no other test has fitted these
     monkeypatch.setattr(activity, "report", lambda work, *_: reported.add(work))
-    Federation(tmp_path, images).run(joint(versions=1))
-    Federation(tmp_path, images).run(joint(versions=2))
+    Federation(tmp_path, images).run(joint(versions=1, keep_sums=True))
+    Federation(tmp_path, images).run(joint(versions=2, keep_sums=True))
     assert reported == set(get_args(Work))
 
 
