@@ -228,7 +228,7 @@ def test_a_site_has_its_model_before_it_fits_its_own(
 
     monkeypatch.setattr(Questions, "ask", look)
     federation = Federation(tmp_path, images)
-    report = federation.watched().report
+    report = federation.watched(ONE_ROUND | {"keep_sums": True}).report  # so that its last task can come again
     early = build_report("r", found[0].events, None)
     assert found[0].adapter().facts.sha256 == report.adapter_sha256
     assert (early.accuracy.mean, early.benefit) == (report.accuracy.final["south"], None)

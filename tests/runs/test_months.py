@@ -3,7 +3,6 @@
 import re
 from collections import Counter
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 
@@ -73,7 +72,7 @@ def play(user: User, length: int, steps: list[str]) -> None:
         steps[-1] = step(user)
         if step in TRAININGS:
             result = quorate.load(user.runs[-1])
-            seen = user.watcher.finish(Path("runs", user.runs[-1], "adapter.safetensors"))
+            seen = user.watcher.finish(user.runs[-1])
             assert_run_uses_every_image(user, seen, result)
             assert_no_model_knows_its_test(user, seen)
             assert_classes_follow_the_user(user, result)

@@ -14,8 +14,10 @@ from torch.nn import functional
 
 from quorate.compute.tensors import Tensors
 from quorate.data.encoding.half_features import dense
-from quorate.learning.inference.adapter_file import read_adapter
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.learning.methods.logistic import Logistic
+from quorate.orchestrator.storage.commits import Commits
+from quorate.schemas.messages import ALL
 from quorate.workers.scoring.scorer import Scorer
 from tests.support.toys import ToyBackbone
 
@@ -79,9 +81,11 @@ class Watcher:
         self._features.append(functional.normalize(backbone.encode_images(backbone.preprocess(image)[None]))[0])
         return len(self._features) - 1
 
-    def finish(self, adapter: Path) -> Seen:
-        """Add the models of a finished run, and return what it has done."""
-        seen, self.seen, last = self.seen, Seen(), read_adapter(adapter).tensors
+    def finish(self, run: str) -> Seen:
+        """Add the models of a finished run, and return what it has done. Only the store has the models of its folds."""
+        commits = Commits(run, FileBlobs(Path(".quorate/blobs").absolute()))
+        commit = commits.last()
+        seen, self.seen, last = self.seen, Seen(), commits.get_model(commit.models[commit.version][ALL])
         if not self.models:
             self.models.append((seen.start["weight"], set()))
         has_folds = any(fold is not None for fold in seen.folds.values())
