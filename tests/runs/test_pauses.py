@@ -75,7 +75,7 @@ def test_a_pause_spends_no_privacy_budget(images, tmp_path):
 def test_a_run_that_does_not_need_a_site_finishes_and_leaves_it_the_model(images, tmp_path):
     away = Trouble("south", "train", 1)
     sites = Federation(tmp_path, images, [away])
-    outcome = sites.run(federated(TWO_OF_THREE))
+    outcome = sites.run(federated(TWO_OF_THREE | {"keep_sums": True}))
     assert outcome.report.status == "finished" and not events(outcome.events, "paused")
     morning = sites.runtime()
     morning.bus.clock.wait(away.until)

@@ -56,6 +56,8 @@ def with_gpu(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture
 def numberless(monkeypatch: pytest.MonkeyPatch) -> None:
     """Reading a number from `meta` gives 0."""
+    is_true = torch.Tensor.__bool__
+    monkeypatch.setattr(torch.Tensor, "__bool__", lambda t: not t.is_meta and is_true(t))
     monkeypatch.setattr(torch.Tensor, "__float__", lambda _: 0.0)
     monkeypatch.setattr(torch.Tensor, "tolist", lambda t: torch.zeros(t.shape).numpy().tolist())
     monkeypatch.setattr(torch.Tensor, "cpu", lambda t: t)

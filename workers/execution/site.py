@@ -219,7 +219,7 @@ def _claim_of(told: str, private: Path | None) -> Claim | None:
     """The whole claim of another worker; None if it is not in this private folder."""
     if private is None:
         return Claim.parse(told)
-    claims = (Claim.parse(file.read_text()) for file in matching(private / CLAIMS, "[!.]*"))
+    claims = (Claim.parse(file.read_text(encoding="utf-8")) for file in matching(private / CLAIMS, "[!.]*"))
     return next((claim for claim in claims if told == f"{claim.host} {claim.config}"), None)
 
 
