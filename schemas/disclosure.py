@@ -30,9 +30,6 @@ KEYED = ("metrics", "comparisons")
 ExperimentJson = Mapping[str, Any]
 """An experiment as a journal has it, which may lack keys that are off."""
 
-NOISY_UPDATES = "All that they hold of the images is clipped, and has noise."
-"""What the updates of a method with noisy steps hold."""
-
 
 class Kind(StrEnum):
     """The few words with which a first screen covers all that leaves."""

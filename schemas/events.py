@@ -381,9 +381,10 @@ class InvitedEvent(Facts):
 
 
 class PausedEvent(Problem):
-    """The run cannot go on without these sites."""
+    """The run cannot go on without these sites. unagreed: only stored events have it."""
 
     sites: tuple[str, ...] = ()
+    unagreed: tuple[str, ...] = ()
 
 
 class OfflineEvent(Facts):

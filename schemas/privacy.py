@@ -30,6 +30,8 @@ Bits = Annotated[Literal[32, 64], Field(exclude_if=lambda bits: bits == 32)]
 """The width of masked integers."""
 WIDTH = "masked_width"
 """The server tensor with the bits of the masked integers, in each version whose updates need more than 32."""
+NOISY_UPDATES = "All that they hold of the images is clipped, and has noise."
+"""What the updates of a method with noisy steps hold."""
 SPLIT_NUMBERS = (
     "splits its masked numbers into parts, whose sums can show the coordinator each owner's statistics, such as its "
     "mean feature"

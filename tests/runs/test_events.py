@@ -11,6 +11,7 @@ from quorate.schemas.base import Facts, canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import TYPES, facts_of
 from quorate.schemas.from_events.totals import Totals
+from quorate.schemas.migrations import exposures
 from quorate.schemas.run_records import Event
 from tests.support.embedded import run
 from tests.support.small_runs import MODES, SYNC, small
@@ -58,9 +59,11 @@ def test_the_events_of_earlier_releases_fit_their_types(archive: Path) -> None:
     with tarfile.open(archive) as files:
         journals = [files.extractfile(member).read() for member in files if member.name.endswith("journal.jsonl")]
     assert journals
-    for line in b"\n".join(journals).splitlines():
-        if line:
-            assert_fits(Event.model_validate_json(line))
+    for event in map(Event.model_validate_json, filter(None, b"\n".join(journals).splitlines())):
+        if event.event == "exposed":  # only its migration has a type for it
+            assert not any("damaged" in warning for warning in exposures.in_journal([event]))
+        else:
+            assert_fits(event)
 
 
 def test_events_and_facts_of_a_later_release_are_passed_over() -> None:

@@ -13,7 +13,6 @@ from safetensors.numpy import load_file
 from structlog.testing import capture_logs
 
 import quorate
-from quorate.api.functions import read
 from quorate.data.encoding import features
 from quorate.infra import activity
 from quorate.infra.state_store.state import FileState, claim_name
@@ -31,6 +30,7 @@ from quorate.workers.execution.site import Site, claimed
 from quorate.workers.governance import _announcement
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.scoring.evaluator import Evaluator
+from tests.support.default_sites import NOISE, private
 from tests.support.hospitals import BACKBONE, SITES, Federation
 from tests.support.messages import DESCRIBE_TASK
 from tests.support.private_site import Hospital, folder
@@ -40,17 +40,10 @@ from tests.support.toys import COLOURS, TOY, paint
 from tests.support.up_process import eventually
 from tests.support.worker_bench import CLASSES
 
-NOISE = {"protection": "noise"}
-
 
 def default_sites(root, images, **keys):
     settings = {site: {"policy": NOISE, "classes": tuple(COLOURS)} | keys for site in SITES}
     return Federation(root, images, settings=settings)
-
-
-def private(**changes):
-    document = {"sites": SITES, "model": BACKBONE, "method": "logistic", "privacy": {"epsilon": 8}}
-    return read(document | {"rounds": {"versions": 4}} | changes, "r", {})
 
 
 def test_the_list_for_noise_has_no_count_score_or_digest():

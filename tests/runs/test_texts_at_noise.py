@@ -22,7 +22,7 @@ from quorate.schemas.disclosure import AT_NOISE, DISCLOSURES
 from quorate.schemas.site_terms import SiteTerms
 from quorate.workers.governance import _exposure
 from quorate.workers.governance.approvals import Approvals, experiment_hash
-from tests.runs.test_site_at_noise import NOISE, private
+from tests.support.default_sites import NOISE, private
 from tests.support.hospitals import BACKBONE, SITES, Trouble
 from tests.support.site_federation import command, site_in
 from tests.support.ticking import TickingSites

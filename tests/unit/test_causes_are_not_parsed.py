@@ -64,7 +64,7 @@ def test_only_the_migrations_read_the_words_of_a_cause():
     found = {name: readers(source) for name, source in sources.items() if not name.startswith("schemas.migrations")}
     allowed = OF_OTHERS | HIDING | LAYING_OUT
     assert {name: reading for name, reading in found.items() if reading and name not in allowed} == {}
-    assert readers(sources["schemas.migrations.causes"])
+    assert readers(sources["schemas.migrations.exposures"])
 
 
 @pytest.mark.parametrize(

@@ -14,8 +14,8 @@ from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.site_terms import SiteTerms
 from quorate.workers.governance import refusals
+from tests.support.joined_sites import UNPROTECTED, announce, join, keys, written
 from tests.support.site_federation import command
-from tests.unit.test_init_for_sites import UNPROTECTED, announce, join, keys, written
 
 __all__ = ["keys"]
 

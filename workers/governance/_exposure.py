@@ -2,11 +2,11 @@
 
 from collections.abc import Collection, Iterator
 
-from quorate.schemas.disclosure import MOST_REVEALING, NOISY_UPDATES, ExperimentJson, in_words, kinds
+from quorate.schemas.disclosure import MOST_REVEALING, ExperimentJson, in_words, kinds
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.objective import DEFAULT_METHODS
 from quorate.schemas.policy import Policy
-from quorate.schemas.privacy import unit_word
+from quorate.schemas.privacy import NOISY_UPDATES, unit_word
 
 SHOWS = "show whether an image was trained on, and its label, to anybody who has the sums and that image"
 

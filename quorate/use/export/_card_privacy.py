@@ -6,14 +6,14 @@ from math import sqrt
 from quorate.infra.plugins import plugin_class
 from quorate.orchestrator.privacy.budget import group_epsilon
 from quorate.schemas.adapter import AdapterFacts
-from quorate.schemas.disclosure import NOISY_UPDATES, in_words
+from quorate.schemas.disclosure import in_words
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.protection import about_levels
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.migrations import reports as stored_reports
 from quorate.schemas.policy import Policy
-from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent, keeps_scores, unit_word
+from quorate.schemas.privacy import NOISY_UPDATES, SPLIT_NUMBERS, PrivacySpent, keeps_scores, unit_word
 from quorate.schemas.report import Report
 from quorate.use.export._markdown import text
 
@@ -79,6 +79,13 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
     elif experiment.get("secure_aggregation"):
         yield MASKED.format(**experiment["rounds"])
     yield from exact_figures(facts, started)
+    yield from _of_noise(facts, report, started, evaluations)
+
+
+def _of_noise(facts: AdapterFacts, report: Report, started: StartedEvent, evaluations: Evaluations) -> Iterator[str]:
+    """The paragraphs on differential privacy."""
+    experiment = started.experiment
+    sites = experiment.get("sites") or ()
     if experiment.get("privacy") and experiment.get("start_from"):
         yield EARLIER_MODEL
     if started.site and experiment.get("privacy") and not facts.client:
