@@ -181,7 +181,7 @@ def test_an_objective_is_learnt_on_a_gpu(objective: str, method: str, table: Pat
     if method == "cca":  # it has no loss, and chooses by recall
         assert result.details.version >= 2 and not any(row["lost"] or row["rejected"] for row in result.clients)
         return
-    if method == "logistic":  # its updates report no loss
+    if method in ("logistic", "clipped_logistic"):  # their updates report no loss
         assert result.details.ranking.auc.value > result.details.ranking.zero_shot
         return
     losses = defaultdict(list)
