@@ -22,6 +22,7 @@ from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.reports.site_news import SiteNews
 from quorate.reports.site_results import run_scores
 from quorate.schemas.disclosure import AT_NOISE, DISCLOSURES, ENCODED
+from quorate.use.export import _card_privacy
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.scoring.alone import Alone
 from tests.support.hospitals import BACKBONE, SITES, Federation, Trouble, federated
@@ -184,7 +185,11 @@ def test_a_site_adapts_fedclip_too_whatever_the_experiment_asks_for(tmp_path: Pa
     images = sites.images / "north" / "blue"
     assert _predicted("r", images) == _predicted("r", images, "--owner", "north")
     assert _row(sites)["personal"] > 0.8
-    assert "five gates" not in _card(tmp_path / "export")
+
+
+def test_a_card_names_the_exact_statistics_of_fedclip_only_without_noise() -> None:
+    told = [_card_privacy._updates("fedclip", has_noise=has_noise) for has_noise in (False, True)]
+    assert ["deviation" in text for text in told] == [True, False]
 
 
 def test_a_noisy_joint_model_cannot_overrule_a_sure_own_one_but_adds_the_classes_that_the_owner_lacks() -> None:
