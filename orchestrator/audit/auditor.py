@@ -92,7 +92,8 @@ def audit_folder(folder: Path) -> AuditResult:
 
 def _first_sha256(adapter: bytes) -> str:
     """The hash of its tensors; or the one that they had, if it is intact and `delete --keep-result` has trimmed it."""
-    found, facts = fingerprint(unpack(adapter)), metadata(adapter)
+    found = fingerprint(unpack(adapter))
+    facts = metadata(adapter)
     return facts.get("cut_from", found).strip('"') if facts.get("sha256") == json.dumps(found) else found
 
 

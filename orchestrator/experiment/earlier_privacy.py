@@ -48,5 +48,6 @@ def _spending(file: Path) -> list[PrivacySpent]:
                 break
             if not (earlier := started.experiment.get("start_from")):
                 return list(found.values())
-            file, expected = Path(earlier), first(events, ContinuedEvent).sha256
+            file = Path(earlier)
+            expected = first(events, ContinuedEvent).sha256
     return []

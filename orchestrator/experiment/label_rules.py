@@ -28,7 +28,8 @@ def exposed_labels(sites: Iterable[Description], floor: int, clients: Collection
 
 def _recorders(sites: Iterable[Description], clients: Collection[str] | None) -> tuple[Counter[str], int]:
     """How many clients name each label among those that they record, and how many know all labels."""
-    recorders, complete = Counter[str](), 0
+    recorders = Counter[str]()
+    complete = 0
     for site in sites:
         for client, split in site.clients.items():
             if not split.weight or (clients is not None and client not in clients):

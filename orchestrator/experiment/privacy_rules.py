@@ -112,7 +112,8 @@ def _budget(plan: Plan) -> Iterator[str]:
 
 
 def _per_unit(plan: Plan, unit: str) -> Iterator[str]:
-    e, method = plan.experiment, plan.method.unwrapped
+    e = plan.experiment
+    method = plan.method.unwrapped
     if e.objective == "captions":
         yield (
             f"privacy per {unit} does not take {IN_WORDS[e.objective]}, whose loss compares the images with each "

@@ -50,7 +50,8 @@ class Mechanism:
         self.budget = budget
         self.members = tuple(sorted(members))
         if has_own_noise:
-            experiment, budget = experiment.model_copy(update={"privacy": None}), None
+            experiment = experiment.model_copy(update={"privacy": None})
+            budget = None
         self.experiment, self.privacy, self.run = experiment, experiment.privacy, run
         self.noise_multiplier = budget.noise_multiplier if budget else 0.0
         self.is_per_unit = bool(experiment.unit_privacy)

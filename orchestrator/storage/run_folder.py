@@ -152,7 +152,8 @@ def adapter_file(
     from quorate.learning.linear.model_tensors import ModelTensors  # noqa: PLC0415
     from quorate.learning.standardised import OF_INNER_BLOCKS  # noqa: PLC0415
 
-    described, tensors = first(events, DescribedEvent), as_result(experiment, flatten_groups(version.tensors))
+    described = first(events, DescribedEvent)
+    tensors = as_result(experiment, flatten_groups(version.tensors))
     evaluations = Evaluations(events)
     classes = evaluations.class_scores(version.number) if experiment.get("evaluate", {}).get("thresholds") else ()
     has_inner_blocks = bool(experiment["model"].get("inner_blocks")) and ModelTensors(tensors).has_inner_blocks

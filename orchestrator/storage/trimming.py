@@ -33,7 +33,8 @@ def trim(file: Path) -> None:
     from quorate.compute.tensors import pack, unpack  # noqa: PLC0415
     from quorate.learning.inference.adapter_file import read_adapter, serialise  # noqa: PLC0415
 
-    mode, fields = file.stat().st_mode, read_names_and_metadata(file)[1]
+    mode = file.stat().st_mode
+    fields = read_names_and_metadata(file)[1]
     if FACTS in fields:
         data = pack(worth_keeping(_method(fields), unpack(files.read_whole(file, LARGEST))), fields)
     else:

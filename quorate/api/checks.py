@@ -200,7 +200,8 @@ def _note_what_sites_send(plan: Plan, findings: Findings) -> None:
 
 def _senders(experiment: Experiment) -> dict[str, Policy | None]:
     """The sites in words, with the policy whose list holds for them. One that has not said its level may have any."""
-    sites, environment = experiment.sites or (), keyed_settings()
+    sites = experiment.sites or ()
+    environment = keyed_settings()
     terms = announced_terms(environment, sites) if environment and experiment.privacy else {}
     at_noise = [own.policy.level == "noise" for own in terms.values()]
     is_known = len(terms) == len(sites)

@@ -87,7 +87,8 @@ def _revoke(here: SiteData, sha256: str) -> None:
 
 
 def _ask(request: ApprovalRequest, questions: Sequence[Question], site: Path, *, is_sure: bool) -> None:
-    here, sha256 = read_site_file(site), experiment_hash(request.experiment)
+    here = read_site_file(site)
+    sha256 = experiment_hash(request.experiment)
     _print_summary(request, here)
     _print_experiment(request, here.policy)
     _print_updates(request.experiment, site, here.policy)
@@ -113,7 +114,8 @@ def _refuse(approvals: Approvals, sha256: str) -> None:
 
 
 def _confirm_changes(name: str, file: Path, *, is_sure: bool) -> None:
-    here, record = read_site_file(file), LastStart(name, file.parent, settings.read().cache)
+    here = read_site_file(file)
+    record = LastStart(name, file.parent, settings.read().cache)
     if not record.exists:
         raise ConfigError(f"no site {name} has started with {file}", hint="type the command that its log shows")
     if record.lacks_choice(here):

@@ -47,7 +47,8 @@ class SiteChoices:
         choosing.echo("No level hides that this site takes part, or when it answers.", err=True)
         if self.level:
             return self.level
-        levels, usual = click.Choice(list(WHAT_OTHERS_LEARN)), read_site_file(self.file).policy.level
+        levels = click.Choice(list(WHAT_OTHERS_LEARN))
+        usual = read_site_file(self.file).policy.level
         return click.prompt("Protection", usual, type=levels, err=True)
 
     def _price(self) -> str:

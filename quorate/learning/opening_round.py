@@ -82,7 +82,8 @@ class Opening(Method):
         return self._first_state(setting, prefixed(ONCE, cloned(empty_moments(setting))))
 
     def _first_state(self, setting: Setting, room: Tensors) -> State:
-        state, room = self.method.init(standardised_setting(setting)), empty_moments(setting) | room
+        state = self.method.init(standardised_setting(setting))
+        room = empty_moments(setting) | room
         return replace(state, tensors={group: model | room for group, model in state.tensors.items()})
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
@@ -144,7 +145,8 @@ class Opening(Method):
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
         """Store the moments in round 1. Later, give them to each model that the method's merge has changed."""
         group = next(iter(folded))
-        model, before = state.tensors[group], _state_of_method(state)
+        model = state.tensors[group]
+        before = _state_of_method(state)
         if self.is_opening(model):
             moments = _moments(model if _has_moments(model) else below(ONCE, folded[group]))
             return replace(state, tensors={group: before.tensors[group] | {k: t.float() for k, t in moments.items()}})
@@ -206,7 +208,8 @@ class OnStandardised(nn.Module):
 def standardised_clients(clients: Sequence[Client], rounds: int) -> list[Client]:
     """The owners of one task, who share their model, as the method sees them after so many rounds."""
     first = clients[0]
-    setting, incoming = _setting_of(first.setting, first.incoming), _of_method(first.incoming)
+    setting = _setting_of(first.setting, first.incoming)
+    incoming = _of_method(first.incoming)
     standardiser = Standardiser(first.setting, first.incoming)
 
     def standardised(client: Client) -> Client:

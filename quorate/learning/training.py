@@ -330,7 +330,8 @@ def local_update(client: Client, module: nn.Module, recipe: Recipe, penalty: Pen
     the last epoch, and `validation`, the incoming module's accuracy on the owner's validation examples.
     With `client.noise`, it spends all that is left of it, and has no metrics.
     """
-    trained, generator = copy.deepcopy(module), client.generator("batches")
+    trained = copy.deepcopy(module)
+    generator = client.generator("batches")
     loss = fit(trained, client.train, recipe, generator, penalty, steps=client.steps, noise=client.noise)
     before, after = module.state_dict(), trained.state_dict()
     changed = {name: (after[name] - before[name]).detach() for name in before}

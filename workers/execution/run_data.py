@@ -147,7 +147,8 @@ class RunData:
         return left
 
     def _check_privacy(self, owners: Owners, images: Images) -> None:
-        site, privacy = self._site, self._setting.experiment.unit_privacy
+        site = self._site
+        privacy = self._setting.experiment.unit_privacy
         if not (site and privacy and self._usable):
             check_units(self._setting.experiment, owners)
             return

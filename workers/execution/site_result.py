@@ -83,9 +83,11 @@ def keep_delivered(task: Task, resources: Resources, site: Site) -> None:
 def _evaluate_here(task: Task, resources: Resources, site: Site) -> None:
     """Make up for the last evaluation, which the site has missed. Its results are only kept."""
     try:
-        owners, setting = resources.owners_in(task), resources.setting(task.setting)
+        owners = resources.owners_in(task)
+        setting = resources.setting(task.setting)
         own = task.model_copy(update={"clients": tuple(ClientSlot(client=name) for name in owners.clients)})
-        method, model = load_method(setting.experiment, resources.allowed), resources.model(task.inputs["model"])
+        method = load_method(setting.experiment, resources.allowed)
+        model = resources.model(task.inputs["model"])
         private = PrivateFiles(site.data.private, site.data.keep_days)
         inputs = TaskInputs(own, setting.to(CPU), method, model, resources, private, resources.blobs)
         if method.traits.cached:
@@ -102,7 +104,8 @@ def _unknown_classes(setting: Setting, site: Site, resources: Resources) -> list
 
 
 def _keep(task: Task, resources: Resources, site: Site, results: Sequence[ClientResult], **of_owners: Any) -> None:
-    model, setting = _model(task, resources), resources.read_setting(task.setting)
+    model = _model(task, resources)
+    setting = resources.read_setting(task.setting)
     is_split = bool(setting.experiment.secure_aggregation) and Ledger(site.data.private).has_split_numbers(task.run)
     kept = KeptEvaluation(
         run=task.run, site=site.name, version=task.base, group=task.group, time=time.time(), code_version=__version__,
@@ -128,7 +131,8 @@ def _model(task: Task, resources: Resources) -> Tensors:
 
 def _model_id(task: Task, resources: Resources) -> str:
     """The digest of that as a blob. So it is the same before and after the run has cleared its store."""
-    sent, model = task.inputs["model"], _model(task, resources)
+    sent = task.inputs["model"]
+    model = _model(task, resources)
     return sent.blob.sha256 if len(model) == len(resources.model(sent)) else digest(pack(model))
 
 

@@ -18,7 +18,8 @@ def check(site: SiteData, spending: Spending, run: RunKey, experiment: Experimen
 
     The owner's yes holds for this run, until another one begins to spend or the budget changes.
     """
-    policy, privacy = site.policy, experiment.privacy
+    policy = site.policy
+    privacy = experiment.privacy
     is_exact = policy.accounting == "exact"
     if not (policy.epsilon and privacy) or (is_exact and kind == "evaluate"):  # it brings the model that is paid for
         return

@@ -223,7 +223,8 @@ class Gate:
 
     def _charge(self, release: str) -> dict[str, object]:
         """The fields of a line that spends the noise of this task; none without privacy per unit."""
-        privacy, protection = self._experiment.unit_privacy, self._task.protection
+        privacy = self._experiment.unit_privacy
+        protection = self._task.protection
         if not (privacy and protection and protection.noise_multiplier):
             return {}
         noise = {"noise_multiplier": protection.noise_multiplier, "release": release}

@@ -60,7 +60,8 @@ def _too_rare(owners: Sequence[Owner], policy: Policy) -> list[set[int]]:
 
 def _rare_kinds(owners: Sequence[Owner], policy: Policy) -> set[Kind]:
     """Each sum holds all owners of the site, so they count together. A kind that none trains on counts all images."""
-    in_all, in_training = defaultdict[Kind, set[object]](set), defaultdict[Kind, set[object]](set)
+    in_all = defaultdict[Kind, set[object]](set)
+    in_training = defaultdict[Kind, set[object]](set)
     for owner in owners:
         patients = _patients(owner.images)
         for kind, images in _kinds(owner.images):

@@ -54,7 +54,8 @@ def of_task(site: SiteData, task: Task, experiment: Experiment) -> Iterator[Refu
 
 def of_experiment(terms: SiteTerms, experiment: Experiment) -> Iterator[Refused]:
     """The rules that need only what a site announces, so that `check` and `init` can apply them too."""
-    policy, method = terms.policy, experiment.method.name
+    policy = terms.policy
+    method = experiment.method.name
     if policy.methods is not None and not {method, PRIVATE_FORMS.get(method)} & set(policy.methods):
         yield Refused(f"this site's policy does not allow method {shorten(method)!r}", hint=_allowed(policy.methods))
     if has_narrow_preset(experiment.method.params) and not policy.inner_blocks:
@@ -162,7 +163,8 @@ def _of_key_holder(enrolment: Enrolment, task: Task) -> Iterator[Refused]:
 
 def _of_privacy(terms: SiteTerms, experiment: Experiment) -> Iterator[Refused]:
     """A site can only vouch for noise that it adds and accounts for itself, which rules out the unit `client`."""
-    policy, privacy = terms.policy, experiment.privacy
+    policy = terms.policy
+    privacy = experiment.privacy
     if privacy is None or not privacy.is_per_unit or (policy.unit, privacy.unit) == ("group", "image"):
         hint = f"set privacy: {{epsilon: {min(RUN_EPSILON, policy.epsilon or RUN_EPSILON):g}}} in the experiment"
         if experiment.evaluate.all_images:  # `evaluate --at`, for which the user has written no experiment

@@ -51,7 +51,8 @@ class Answers:
 
     def once(self, question: str, noise_multiplier: float, make: Callable[[], Tensors]) -> Tensors:
         """The earlier answer to the question, or else a new one with this noise. Raises Refused, StoreError."""
-        own, question = (self.run, self.client), self._key(question)
+        own = (self.run, self.client)
+        question = self._key(question)
         with self._transaction() as db:
             if earlier := db.execute(f"SELECT contents, data {OWN} AND question = ?", (*own, question)).fetchone():
                 return self._repeated(*earlier)

@@ -39,7 +39,8 @@ def bind(private: Path, run: str, setting: Setting) -> None:
 def require_same(private: Path, run: str, setting: Setting, *more: str) -> None:
     """Raise Refused if the run has begun with another choice. more: further keys of `choice_of`. Raises StoreError."""
     with store_errors("the record of the split"), suppress(FileNotFoundError):
-        bound, asked = json.loads(_file(private, run).read_bytes()), choice_of(setting)
+        bound = json.loads(_file(private, run).read_bytes())
+        asked = choice_of(setting)
         if any(bound[key] != asked[key] for key in ("start", *more)):
             raise Refused(f"run {run} had other classes or settings at this site", hint="use another run name")
 

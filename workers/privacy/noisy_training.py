@@ -52,7 +52,8 @@ def noisy_update(
 
 def with_noise(client: Client, multiplier: float) -> Client:
     """Return the client with the noise of one task, and without its validation images. Raises Refused."""
-    experiment, y = client.setting.experiment, client.train.y
+    experiment = client.setting.experiment
+    y = client.train.y
     privacy = experiment.unit_privacy
     assert privacy is not None, "only privacy per image or group has noisy steps"
     units = torch.arange(len(y), device=y.device) if client.groups is None else client.groups

@@ -27,7 +27,8 @@ def own_flag(turn: Turn, features: Examples, setting: Setting) -> Tensors:
         return {}
     widths = (setting.dim, *setting.statistics)
     tensors = first_outline(setting) | outline(_grams(select(features, turn.parts.train).x, widths))
-    distance, units = distance_of(tensors, widths), scored.unit_numbers
+    distance = distance_of(tensors, widths)
+    units = scored.unit_numbers
     assert distance is not None, "there are enough images"
     bins = in_bins(torch.cat(list(map(distance, in_chunks(select(features, unseen).x)))))
     first = first_unfamiliar_bin(bins, grouped_pairs(units), repeats=len(units) - len(torch.unique(units)))

@@ -74,7 +74,8 @@ class Alone:
         """The test images set only the last temperature. The blend decides the answers, so it must not see them."""
         if not len(turn.parts.test):
             return personal
-        joint, repeated = turn.test.logits.nan_to_num(0, 0, 0), grouped_pairs(turn.test.unit_numbers)
+        joint = turn.test.logits.nan_to_num(0, 0, 0)
+        repeated = grouped_pairs(turn.test.unit_numbers)
         return with_temperature(personal, joint, self._test(turn), turn.test.y, repeated)
 
     def personal_on_all_folds(self, heads: Sequence[Head], *, balanced: bool, cached: bool) -> Tensors:

@@ -23,6 +23,7 @@ def private_units(images: Images, *, by_patient: bool) -> npt.NDArray[np.str_]:
 
 def without_learned_tests(owner: Owner, *, by_patient: bool) -> Owner:
     """Return the owner without the test images of units that a model may learn from. No image enters another part."""
-    units, parts = private_units(owner.images, by_patient=by_patient), owner.parts
+    units = private_units(owner.images, by_patient=by_patient)
+    parts = owner.parts
     learned = units[np.union1d(parts.train, parts.whole.val)]
     return replace(owner, parts=replace(parts, test=parts.test[~np.isin(units[parts.test], learned)]))

@@ -99,7 +99,8 @@ def aimed_gates(model: Tensors, texts: torch.Tensor, mean: torch.Tensor, radius:
 
 def _aimed(texts: torch.Tensor, mean: torch.Tensor, radius: float) -> Tensors:
     """The first rows of a gate's tensors. It gives both parts of a feature the same length, and centres zero-shot."""
-    dim, texts = len(mean), texts * math.sqrt(0.5)
+    dim = len(mean)
+    texts = texts * math.sqrt(0.5)
     softened = (mean.square() + mean.square().mean()).clamp(min=1e-12).rsqrt()  # a few numbers hold half of the length
     basis, strengths, directions = torch.linalg.svd(texts * mean * softened, full_matrices=False)
     units = min(UNITS, int((strengths > 1e-2 * strengths[0]).sum()))

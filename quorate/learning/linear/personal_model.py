@@ -107,7 +107,8 @@ def adapt_noisy(
     These would trust it too much, so the blend is fixed. They only set the temperatures.
     """
     temperature = _calibrated(joint, joint, {}, val, grouped_pairs).get("temperature", torch.ones(1))
-    factor, head = _NOISY_JOINT / temperature, {"weight": own.head.weight, "bias": own.head.bias}
+    factor = _NOISY_JOINT / temperature
+    head = {"weight": own.head.weight, "bias": own.head.bias}
     kept = _NOISY_KEPT * _scarcity(indicators(torch.cat([train, val]), joint.shape[1]).sum(dim=0))
     keeping = {"kept": kept, "doubt": torch.tensor([_NOISY_DOUBT])} if kept.any() else {}
     calibrated = _calibrated(joint, factor * joint + own.validation, keeping, val, grouped_pairs)

@@ -122,7 +122,8 @@ class UserCentric(LocalTraining):
         """Half the difference of two draws is as large as the noise in their mean. A part would be further away."""
         gradient = NoisyGradient(module, examples.x, examples.y, image_loss, noise)
         lr = NOISY_DISTANCE / (noise.clip * gradient.gain**2)  # the same for all owners, whose gradients are compared
-        share, draws = noise.left / 2, list[Tensors]()
+        share = noise.left / 2
+        draws = list[Tensors]()
         for _ in range(2):
             gradient.backward(share)
             draws.append(_gradient_of(module, lr))

@@ -51,7 +51,8 @@ class Centre:
     def moved(self, total: torch.Tensor, noise: float) -> "Centre":
         """Return the estimate after a sum of any owners' rows, and the deviation of its noise, in any common scale."""
         per_unit = self.radius / (ALONG * units_in(total, noise))
-        shift, blur = (per_unit * total[:-1].float()).clamp(-2, 2), (per_unit * noise).square() + 1e-20
+        shift = (per_unit * total[:-1].float()).clamp(-2, 2)
+        blur = (per_unit * noise).square() + 1e-20
         doubt = self.doubt.maximum(shift.square() - SURPRISE * blur)
         gain = doubt / (doubt + blur)
         return Centre(self.mean + gain * shift, (1 - gain) * doubt)

@@ -113,13 +113,15 @@ class Solver:
 
     def points(self, x: torch.Tensor) -> torch.Tensor:
         """Features (N, D) -> points of length 1, (N, W)."""
-        sums, numbers = x.new_zeros(len(self.centre), len(x)), x[:, self.columns.long()].T
+        sums = x.new_zeros(len(self.centre), len(x))
+        numbers = x[:, self.columns.long()].T
         sums.index_put_((self.places.long(),), numbers, accumulate=True)  # on a GPU, `index_add` has no fixed order
         return functional.normalize(sums.T.contiguous(), dim=1)
 
     def step_size(self, noise: float) -> float:
         """Return the factor of a summed gradient. noise: that in one round's sum."""
-        units, rounds = float(self.units), max(1.0, float(self.rounds))
+        units = float(self.units)
+        rounds = max(1.0, float(self.rounds))
         clarity = units * sqrt(rounds) / noise if noise else inf
         distance: float = min(DISTANCE * (clarity / 100) ** 0.75, MOST_DISTANCE)
         return distance / max(1, rounds - self.centring) / units
@@ -160,7 +162,8 @@ def first_solver(setting: Setting, *, is_balanced: bool) -> Solver:
 
 def form(model: Tensors) -> Tensors:
     """Return the sums of all rounds. Those that a round does not need are zero, which costs no privacy."""
-    rows, width = len(model["weight"]), len(model[SOLVER + "centre"]) + 1
+    rows = len(model["weight"])
+    width = len(model[SOLVER + "centre"]) + 1
     shapes = {OFFSETS: (MOST_CENTRING, width), CLASSES: (rows,), GRADIENT: (rows, width), COUNT: (1,)}
     return {name: torch.empty(shape, device="meta") for name, shape in shapes.items()}
 
@@ -168,15 +171,20 @@ def form(model: Tensors) -> Tensors:
 @torch.no_grad()
 def update(client: Client, model: nn.Module) -> Tensors:
     """Return an owner's sums for the round that the incoming model has reached, in float64."""
-    solver, x, groups = Solver.of(client.incoming), client.train.x, client.groups
+    solver = Solver.of(client.incoming)
+    x = client.train.x
+    groups = client.groups
     sums = {name: x.new_zeros(t.shape).double() for name, t in form(client.incoming).items()}
-    points, shares = solver.points(x), unit_shares(x, groups)
+    points = solver.points(x)
+    shares = unit_shares(x, groups)
     if solver.done < solver.centring:
-        has, weight = _has(client.train.y, len(solver.shares)), solver.classes_weight
+        has = _has(client.train.y, len(solver.shares))
+        weight = solver.classes_weight
         sums[OFFSETS][int(solver.done)] = _rest(weight) * clipped_sum(shares, solver.estimate.rows(points), groups)[0]
         sums[CLASSES][: has.shape[1]] = weight * clipped_sum(shares, has, groups)[0]
     else:
-        errors, rows = _errors(client, solver, model(x)), ALONG * solver.estimate.offsets(points)
+        errors = _errors(client, solver, model(x))
+        rows = ALONG * solver.estimate.offsets(points)
         gradient = clipped_sum(errors, functional.pad(rows, (0, 1), value=BIAS), groups)
         sums[GRADIENT][: len(gradient)] = _rest(COUNT_WEIGHT) * gradient
         sums[COUNT] += COUNT_WEIGHT * (len(x) if groups is None else len(torch.unique(groups)))
@@ -198,7 +206,8 @@ def _errors(client: Client, solver: Solver, logits: torch.Tensor) -> torch.Tenso
 
     Logit adjustment balances the classes (Menon et al., arXiv 2007.07314). Weights would waste signal.
     """
-    privacy, y = client.setting.experiment.privacy, client.train.y
+    privacy = client.setting.experiment.privacy
+    y = client.train.y
     prior = solver.prior if solver.is_balanced else 0.0
     if y.dim() == 1:
         errors = (logits + ADJUSTMENT * prior).softmax(dim=1) - _has(y, logits.shape[1])
@@ -209,8 +218,11 @@ def _errors(client: Client, solver: Solver, logits: torch.Tensor) -> torch.Tenso
 
 def merge(state: State, sums: Tensors, step: float) -> State:
     """Return the state after a round. step: a factor for the step size."""
-    model, server, sums = state.tensors[ALL], state.server, {name: t.float() for name, t in sums.items()}
-    solver, noise = Solver.of(model), float(sums.get(NOISE, 0.0))
+    model = state.tensors[ALL]
+    server = state.server
+    sums = {name: t.float() for name, t in sums.items()}
+    solver = Solver.of(model)
+    noise = float(sums.get(NOISE, 0.0))
     if solver.done < solver.centring:
         solver = _centred(solver, sums, noise)
     else:
@@ -225,9 +237,11 @@ def merge(state: State, sums: Tensors, step: float) -> State:
 
 
 def _centred(solver: Solver, sums: Tensors, noise: float) -> Solver:
-    rest, weight = _rest(solver.classes_weight), solver.classes_weight
+    rest = _rest(solver.classes_weight)
+    weight = solver.classes_weight
     total = sums[OFFSETS][int(solver.done)] / rest
-    centre, units = solver.estimate.moved(total, noise / rest), max(units_in(total, noise / rest), 1.0)
+    centre = solver.estimate.moved(total, noise / rest)
+    units = max(units_in(total, noise / rest), 1.0)
     solver = replace(solver, centre=centre.mean, doubt=centre.doubt, units=solver.units.clamp(min=units))
     if not weight:
         return solver
@@ -254,9 +268,11 @@ def _gradient(solver: Solver, total: torch.Tensor) -> torch.Tensor:
 
 def _moved(model: Tensors, solver: Solver, step: torch.Tensor) -> Tensors:
     """Add a step (K, W + 1) on the rows. The head on the embedding stays centred, because it may be used alone."""
-    step, dim = step / solver.logit_scale, model["weight"].shape[1]
+    step = step / solver.logit_scale
+    dim = model["weight"].shape[1]
     on_points = ALONG * step[:, :-1] / solver.estimate.radius
-    weight, shifts = on_points[:, solver.places.long()] / solver.length, on_points * solver.centre
+    weight = on_points[:, solver.places.long()] / solver.length
+    shifts = on_points * solver.centre
     changes = {"weight": weight[:, :dim], "bias": BIAS * step[:, -1] - shifts[:, :dim].sum(dim=1)}
     if INNER + "weight" in model:
         inner = torch.zeros_like(model[INNER + "weight"]).index_copy(1, solver.columns[dim:].long(), weight[:, dim:])

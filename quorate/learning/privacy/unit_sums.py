@@ -40,7 +40,9 @@ def squared_norms(factors: Factors) -> torch.Tensor:
 
 def _packs(units: torch.Tensor, most: int) -> Iterator[torch.Tensor]:
     """The indices of whole units: up to `most` images, or else a single unit."""
-    order, start, end = units.argsort(stable=True), 0, 0
+    order = units.argsort(stable=True)
+    start = 0
+    end = 0
     for size in torch.unique(units, return_counts=True)[1].tolist():
         if end > start and end + size - start > most:
             yield order[start:end]
@@ -54,7 +56,8 @@ def _bounded(factors: Factors) -> Factors:
     """Each image with a norm of at most 1. Larger ones could cancel in a unit, so that rounding would hide its norm."""
     factors = {name: (left.double(), right.double()) for name, (left, right) in factors.items()}
     norms = squared_norms(factors).sqrt()[:, None]
-    is_finite, divisors = norms.isfinite(), norms.clamp(min=1)
+    is_finite = norms.isfinite()
+    divisors = norms.clamp(min=1)
     return {
         name: ((left / divisors).where(is_finite, 0), right.where(is_finite, 0))
         for name, (left, right) in factors.items()

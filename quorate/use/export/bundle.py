@@ -236,7 +236,9 @@ def new_export(opened: Opened, to: Path, lineage: object, clients: dict[str, Ada
 
 
 def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool) -> str:
-    adapter, model, wanted = opened.adapter.for_predicting(), opened.classifier, opened.wanted
+    adapter = opened.adapter.for_predicting()
+    model = opened.classifier
+    wanted = opened.wanted
     report, events = read_report(opened.file.parent / run_folder.REPORT), read_journal(opened.file.parent)
     environment, tag = settings.read(), _export.tag(adapter.facts.backbone)
     is_personal = wanted.client is None and not report.privacy and has_personal_models(adapter.facts.method.name)
