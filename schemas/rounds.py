@@ -17,12 +17,9 @@ COUNTS = ("floor", "quorum", "in_flight")
 FLOOR = 4
 """The default of `floor`, unless there are too few sites for it."""
 SLOW_DEADLINES, LONGEST_TASK_S = 10, 21_000.0
-"""With `min_updates`, a slow owner has so many deadlines for a task, but not longer than a broker waits."""
+"""A slow owner has so many deadlines for a task, but not longer than a broker waits."""
 IMAGES_PER_DEADLINE = 500
-"""A large site has a deadline for each so many of its images.
-
-Without `min_updates`, training gets no extra time, because that would change which updates count.
-"""
+"""A large site has a deadline for each so many of its images."""
 
 
 def stretched(deadline_s: float, deadlines: float = SLOW_DEADLINES) -> float:
@@ -116,7 +113,7 @@ class Rounds(Frozen):
     max_norm: PositiveFloat | None = None
     clients_per_task: int = Field(default=1, ge=1, le=MAX_CLIENTS_PER_TASK)
     tolerance: float | None = Field(default=None, ge=0, le=1)
-    min_updates: int = Field(default=0, ge=0, le=1_000_000)
+    min_updates: int = Field(default=1, ge=0, le=1_000_000)
     keep_latest: bool = False
     grace_factor: float = Field(default=0.0, ge=0, le=1000)
     task_s: float | None = Field(default=None, gt=0, le=LONGEST_TASK_S)
@@ -140,29 +137,18 @@ class Rounds(Frozen):
             yield f"floor {self.floor} must not be above quorum {self.quorum}"
 
     @property
-    def waits_for_slow_sites(self) -> bool:
-        """Which of the two protocols the run has (docs/rounds.md). Any `min_updates` above 0 chooses this one.
-
-        If true, a live site has ten deadlines for a task, and a round stays open for it when the run cannot do without
-        its update. If false, a task has one deadline, and a round knows only its quorum, its floor and its deadline.
-        """
-        return self.min_updates > 0
-
-    @property
     def task_ttl_s(self) -> float:
         """How long a task may wait in its queue: as long as its result may be admitted.
 
-        With `min_updates`, that is at least twice the time that the task may take. Its grants outlast this wait.
+        That is at least twice the time that the task may take. Its grants outlast this wait.
         """
         admissible_s = self.deadline_s * (1 + self.max_staleness) + self.grace_s
-        return max(admissible_s, 2 * self.slow_task_s) if self.waits_for_slow_sites else admissible_s
+        return max(admissible_s, 2 * self.slow_task_s)
 
     @property
     def slow_task_s(self) -> float:
         """How long a task may take if its owner is known to be working on it."""
-        if self.task_s:
-            return self.task_s
-        return stretched(self.deadline_s) if self.waits_for_slow_sites else self.deadline_s
+        return self.task_s or stretched(self.deadline_s)
 
     @property
     def unattended_s(self) -> float:
@@ -179,4 +165,4 @@ class Rounds(Frozen):
 
     def queued_s(self, images: int) -> float:
         """`task_ttl_s` for such a task, which may wait behind two like it."""
-        return max(self.task_ttl_s, 2 * self.working_s(images)) if self.waits_for_slow_sites else self.task_ttl_s
+        return max(self.task_ttl_s, 2 * self.working_s(images))

@@ -177,8 +177,8 @@ class History:
             self.report(f"{len(self.in_flight)} owners were in flight with {task}; the limit is {self.spec.in_flight}")
 
     def _without_slot(self) -> int:
-        """With `min_updates`, the clients in flight at offline sites. A client is named after its site."""
-        prefixes = tuple(f"{site}." for site in self.offline if self.spec.waits_for_slow_sites)
+        """The clients in flight at offline sites. A client is named after its site."""
+        prefixes = tuple(f"{site}." for site in self.offline)
         return sum(f"{client}.".startswith(prefixes) for _, client in self.in_flight) if prefixes else 0
 
     def _offline(self, event: Event) -> None:

@@ -94,8 +94,7 @@ def best_counts(
     Privacy per owner divides each sum by the quorum, so a lower one would enlarge the steps and the noise. With masks
     the floor cannot change later, so it must also suit a run that gets more sites.
     """
-    spares_one = "rounds.min_updates" in best_settings(setup) and not has_privacy
-    counts = counts_for(asked, MASKS_FROM if has_masks else 1, spares_one=spares_one)
+    counts = counts_for(asked, MASKS_FROM if has_masks else 1, spares_one=not has_privacy)
     if has_masks and setup.averages_models and not has_running_sum:
         counts["floor"] = min(asked, FLOOR)
         counts["quorum"] = max(counts["floor"], counts["quorum"])

@@ -144,9 +144,7 @@ def keep_validation_images(draft: Draft) -> Iterator[Change]:
 def drop_long_tasks(draft: Draft) -> Iterator[Change]:
     """Turn `rounds.task_s` off if the run must not wait that long."""
     e = draft.experiment
-    if e.rounds.task_s and not e.rounds.waits_for_slow_sites:
-        yield Change(with_rounds(e, task_s=None), "without rounds.min_updates, each round ends at its deadline")
-    elif e.rounds.task_s and e.simulate and (e.simulate.dropout or e.simulate.presence.name != "always"):
+    if e.rounds.task_s and e.simulate and (e.simulate.dropout or e.simulate.presence.name != "always"):
         yield Change(with_rounds(e, task_s=None), "a simulated owner that drops out would hold its round up for hours")
 
 
@@ -205,8 +203,6 @@ def _with_staleness(draft: Draft) -> Experiment:
         return with_rounds(experiment, max_staleness=INCREMENTAL_STALENESS)
     if rounds.keep_latest:
         return with_rounds(experiment, max_staleness=LATEST_STALENESS)
-    if rounds.waits_for_slow_sites and rounds.refill == "at_close":
-        return with_rounds(experiment, max_staleness=0)  # an average forgets an owner that it lacks
     return experiment
 
 

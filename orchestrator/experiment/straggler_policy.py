@@ -47,7 +47,7 @@ class Reason(Enum):
 
 @dataclass(frozen=True)
 class StragglerPolicy:
-    """How a run treats an owner whose update is missing. Without `min_updates`, no round waits for a particular owner.
+    """How a run treats an owner whose update is missing.
 
     against_reuse: why an owner's latest model cannot replace its update; empty if it can.
     reuses_shares: the latest models are kept in a masked running sum, from which no single one can be taken.
@@ -89,7 +89,7 @@ class StragglerPolicy:
         reuse: the owner's latest model stays in the mean.
         nothing: the round waits for it.
         """
-        if self.rounds.waits_for_slow_sites and not self.rounds.max_staleness:
+        if not self.rounds.max_staleness:
             return "nothing"
         return "reuse" if self.rounds.keep_latest else "drop"
 
@@ -155,8 +155,7 @@ def _goes_on_at_once(experiment: Experiment, method: Method) -> bool:
     has_later_rounds = traits.trains and rounds.versions > 1
     if not (experiment.sites and has_later_rounds):
         return False
-    tolerates_stragglers = rounds.waits_for_slow_sites and rounds.max_staleness > 0
-    return tolerates_stragglers and not (experiment.may_end_anywhere or traits.groups)
+    return rounds.max_staleness > 0 and not (experiment.may_end_anywhere or traits.groups)
 
 
 def against_latest_models(
@@ -208,7 +207,7 @@ def _about_rounds(experiment: Experiment, method: Method, policy: StragglerPolic
     if reason is Reason.JOINT_START or (reason and policy.replacement != "drop"):
         return f"Each round waits for the slowest site, because {policy.explain(reason)}{cure}."
     how_often = f"at least once in {rounds.max_staleness + 1} versions"
-    if experiment.has_only_noise and rounds.waits_for_slow_sites and rounds.quorum < rounds.in_flight:
+    if experiment.has_only_noise and rounds.quorum < rounds.in_flight:
         return f"After round 1, the others go on beside a slow site, which counts {how_often}."
     if not (policy.replacement == "reuse" and rounds.max_staleness):
         return ""

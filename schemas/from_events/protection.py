@@ -51,6 +51,6 @@ def why_all_wait(experiment: Mapping[str, Any], known: Evaluations | None = None
     )
     profile = profile_of(experiment.get("method", {}).get("name", ""))
     needs_all = profile.sends_sums or experiment.get("model", {}).get("standardise")
-    if needs_all or experiment.get("privacy") or (rounds.get("min_updates") and not rounds.get("max_staleness")):
+    if needs_all or experiment.get("privacy") or not rounds.get("max_staleness"):
         return reason  # four sites would wait too
     return f"{reason}; a fourth site lifts this, but the sums single out a newcomer"

@@ -28,7 +28,7 @@ SITUATIONS = (
     "unevaluated: deadline", "worked again", "message lost", "work started", "sneaking",
     "stream stammers",
     "bus: refuses", "bus: takes and fails", "killed", "a store failed", "emptied", "frozen", "compared", "finished",
-    "failed", "finished with min_updates", "failed with min_updates", "stand-in",
+    "failed", "stand-in",
 )  # fmt: skip
 
 

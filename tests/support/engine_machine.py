@@ -184,7 +184,6 @@ class Engine(RuleBasedStateMachine):
     def _end(self, status: str, reason: str = "") -> None:
         assert self.loop is not None
         SEEN[status] += 1
-        SEEN[f"{status} with min_updates"] += self.experiment.rounds.waits_for_slow_sites
         self.world.fuse.left = -1
         number, journal = self.loop.state.version, self.loop.journal
         journal.record("finished", self.world.clock.now(), number, status=status, reason=reason)

@@ -1,7 +1,7 @@
 """Who may be asked to train, who is needed, and how far the round of a group is.
 
-A task takes a slot of `in_flight` until it is answered or expires. With `min_updates`, that of an offline site takes
-none. The clients of one task share its deadline, and their results equal those of separate tasks to within 1e-5.
+A task takes a slot of `in_flight` until it is answered or expires. That of an offline site takes none.
+The clients of one task share its deadline, and their results equal those of separate tasks to within 1e-5.
 """
 
 from collections.abc import Collection, Set
@@ -109,8 +109,8 @@ def free_slots(state: RunState) -> int:
 
 
 def _taken_slots(state: RunState, group: str | None = None) -> int:
-    """With `min_updates`, offline sites take none, or a site with several clients could block all."""
-    exempt = state.offline_sites() if state.spec.waits_for_slow_sites else ()
+    """Offline sites take none, or a site with several clients could block all."""
+    exempt = state.offline_sites()
     tasks = state.tasks_that("train")
     return sum(len(task.clients) for task in tasks if group in (None, task.group) and task.site not in exempt)
 

@@ -56,11 +56,9 @@ def silence_s(state: RunState) -> float:
     limit_s = experiment.rounds.deadline_s
     if gives_up_offline_sites(experiment):
         limit_s = min(limit_s, OFFLINE_S)
-    if not state.start:
-        return limit_s
-    if experiment.start_s != START_S:  # the experiment has chosen how long to wait
+    if state.start and experiment.start_s != START_S:  # the experiment has chosen how long to wait
         return experiment.start_s
-    return limit_s if state.spec.waits_for_slow_sites else max(limit_s, ABSENT_S)
+    return limit_s
 
 
 def notices_quickly(state: RunState) -> bool:
@@ -174,7 +172,7 @@ def _returns_by(state: RunState, site: str, *, has_joined: bool) -> float:
 def joins_by(state: RunState, site: str) -> float:
     """Return until when the run waits for a site that missed the start: not at all if it fails or needs approval."""
     task = state.invitation_of(site)
-    if task is None or not state.spec.waits_for_slow_sites or _is_stuck(state, task):
+    if task is None or _is_stuck(state, task):
         return -inf
     began = max(task.started_at or task.asked_at, state.resumed_at)
     since = min(max(began, state.notes(task).advanced_at), began + LONGEST_TASK_S)
@@ -185,5 +183,5 @@ def _is_stuck(state: RunState, task: OpenTask) -> bool:
     """Whether a late site cannot do its task. One whose worker is gone counts as offline instead."""
     notes = state.notes(task)
     if notes.cause == Cause.STILL_ENCODING:
-        return not may_keep_encoding(state, task, notes.cause)
+        return not may_keep_encoding(task, notes.cause)
     return notes.cause not in (None, Cause.WORKER_GONE) and notes.spare_attempts <= 0

@@ -83,7 +83,6 @@ class Describe(Stage):
         outlook = Outlook(
             needs_absent=_lacks_owners(state, fitting, absent),
             idle_s=ABSENT_S if _can_begin(state, fitting) else inf,
-            awaits_offline=_awaits_classes(state, fitting),
         )
         outlook = _with_modes(state, absent, outlook)
         return replace(outlook, needs_absent=False, idle_s=DOOMED_S) if _is_doomed(state, fitting, absent) else outlook
@@ -214,23 +213,13 @@ def _knows_classes(state: RunState, descriptions: Collection[Description]) -> bo
     return sum(bool(own.classes) for own in descriptions) > 1 and not _differ_in_classes(descriptions)
 
 
-def _awaits_classes(state: RunState, descriptions: Collection[Description]) -> bool:
-    """Whether the sites differ in their classes, so that an offline one may have a class that it cannot add later.
-
-    An experiment with `min_updates` does not wait for that.
-    """
-    is_open = state.rules.experiment.model.classes is None
-    return is_open and not state.spec.waits_for_slow_sites and _differ_in_classes(descriptions)
-
-
 def _differ_in_classes(descriptions: Iterable[Description]) -> bool:
     return len({classes_of([description]) for description in descriptions if description.classes}) > 1
 
 
 def _awaits_approval(state: RunState) -> bool:
     """Whether an owner gets all of `start_s` to approve, because the run may be over soon after its start."""
-    is_pending = any(trouble.kind == "approval" for trouble in site_status.troubles(state).values())
-    return is_pending and state.spec.waits_for_slow_sites
+    return any(trouble.kind == "approval" for trouble in site_status.troubles(state).values())
 
 
 # --- how long a stage waits

@@ -147,7 +147,6 @@ class RunState:
 
     def dump(self) -> dict[str, Any]:
         """Return the fields of a commit that hold tasks and clients, right after a version has opened."""
-        uses_failures = self.spec.waits_for_slow_sites or self.spec.tolerance
         return {
             "version": self.version,
             "seq": self.seq,
@@ -162,7 +161,7 @@ class RunState:
             "ledger": self.ledger.entries,
             "staleness": self.ledger.staleness,
             "revealed": self.ledger.revealed,
-            "failures": self.ledger.failures if uses_failures else {},
+            "failures": self.ledger.failures,
             "private": self.private,
             "own_models": self.own_models,
             "paces": self.paces,
@@ -343,14 +342,8 @@ class RunState:
         return self.spec.working_s(self.images_of(task)) if is_working else self.spec.deadline_s
 
     def images_of(self, task: OpenTask) -> int:
-        """Return the images of its site, for which a task gets more time.
-
-        Without `min_updates` only the last evaluation gets that time, because it changes no model.
-        """
+        """Return the images of its site, for which a task gets more time."""
         if self.start or not task.site:
-            return 0
-        is_last = task.kind == "evaluate" and task.base == self.version and self.has_last_version()
-        if not (self.spec.waits_for_slow_sites or is_last):
             return 0
         return sum(images_in(description) for description in self.descriptions if description.site == task.site)
 

@@ -40,8 +40,6 @@ def required_owners(state: RunState, group: str, now: float) -> list[Required]:
 
     If the policy makes every round wait, they get its reason, so that a run says what `quorate check` has said.
     """
-    if not state.spec.waits_for_slow_sites:
-        return []
     demand = owners.demand(state)
     live = [task for task in _live_tasks(state, demand, now) if task.group == group]
     reasons = _reasons(state, group, live)
@@ -151,7 +149,7 @@ def joining_tasks(state: RunState) -> list[OpenTask]:
 def groups_to_serve(state: RunState) -> list[str]:
     """Return the groups that may make the next version. The last versions are kept for those that need them."""
     groups = owners.groups_online(state)
-    if not state.spec.waits_for_slow_sites or len(groups) == 1:
+    if len(groups) == 1:
         return groups
     needs = dict.fromkeys(groups, 0)
     unmerged = state.accepted_clients()
@@ -188,10 +186,9 @@ def slow_sites(state: RunState) -> set[str]:
     return {site for site in sites if site}
 
 
-def may_keep_encoding(state: RunState, task: OpenTask, cause: str) -> bool:
+def may_keep_encoding(task: OpenTask, cause: str) -> bool:
     """Whether a site that cannot do a task for this cause gets more time."""
-    is_encoding = cause == Cause.STILL_ENCODING and task.attempt < MAX_ENCODING_ATTEMPTS
-    return state.spec.waits_for_slow_sites and is_encoding
+    return cause == Cause.STILL_ENCODING and task.attempt < MAX_ENCODING_ATTEMPTS
 
 
 def _awaited_in_rounds(state: RunState) -> list[OpenTask]:

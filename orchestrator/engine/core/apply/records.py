@@ -41,8 +41,7 @@ def change_notes(state: RunState, task: OpenTask, **changes: Any) -> None:
 def hold(state: RunState, held: Held) -> None:
     """Keep an answer until it may be admitted."""
     state.held[held.manifest.task_id] = held
-    if state.spec.waits_for_slow_sites:
-        change_task(state, held.manifest.task_id)  # its time limit has changed
+    change_task(state, held.manifest.task_id)  # its time limit has changed
 
 
 def await_decision(state: RunState, task_id: str, news: Setback | Manifest | TaskFailure) -> None:

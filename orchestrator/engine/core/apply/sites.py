@@ -153,8 +153,7 @@ def join(state: RunState, joined: Joined) -> Iterator[JournalEntry]:
     else:
         state.commit = state.commit.model_copy(update={"descriptions": (*state.descriptions, joined.description)})
         state.roster = groups.Roster.of(state.descriptions, state.commit.assignment, state.rounds)
-        is_excluded = not owners.demand(state).excluded.isdisjoint(joined.description.clients)
-        state.has_newcomers = state.spec.waits_for_slow_sites and not is_excluded
+        state.has_newcomers = owners.demand(state).excluded.isdisjoint(joined.description.clients)
     records.derive_statuses(state, at)
 
 

@@ -65,11 +65,11 @@ def _is_due(state: RunState) -> bool:
 
 
 def _wanted_tasks(state: RunState, now: float) -> list[OpenTask]:
-    """With `min_updates`, slow sites skip the versions in between, unless any version may be the last."""
+    """Slow sites skip the versions in between, unless any version may be the last."""
     experiment = state.rules.experiment
     wanted = evaluation_tasks(state, now)
     is_between = state.version and not state.has_last_version()
-    if is_between and state.spec.waits_for_slow_sites and not experiment.may_end_anywhere:
+    if is_between and not experiment.may_end_anywhere:
         slow = slow_sites(state)
         return [task for task in wanted if task.site not in slow]
     last_differs = experiment.evaluate.noisy_scores or not experiment.may_end_anywhere

@@ -52,7 +52,7 @@ def _after_setback(state: RunState, task: OpenTask, setback: Setback, now: float
         return [Resent(version=state.version, task_id=task.task_id, attempt=task.attempt + 1, reason=reason)]
     if state.start:
         keeps_waiting = _start_keeps_waiting(state, task, setback)
-    elif may_keep_encoding(state, task, reason.code):
+    elif may_keep_encoding(task, reason.code):
         keeps_waiting = True
     elif task.site and (paused := pause(state, now, {task.site: reason.words[:500]})):
         return paused
@@ -92,8 +92,7 @@ def expire(state: RunState, now: float) -> Actions:
     """Give up the tasks that are overdue."""
     actions: list[Action] = []
     for task in (state.open[task_id] for task_id in state.open.due(now)):
-        if state.spec.waits_for_slow_sites:
-            actions.append(Suspected([task.site]))
+        actions.append(Suspected([task.site]))
         actions += give_up(state, task, _why_overdue(state, task))
     return actions
 

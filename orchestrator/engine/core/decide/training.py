@@ -46,8 +46,8 @@ def next_return(state: RunState, group: str, now: float) -> float:
 
 
 def _pick_online_first(state: RunState, free: list[str], budget: int, group: str) -> list[str]:
-    """With `min_updates`, clients of offline sites get only the slots that are left."""
-    offline_sites = state.offline_sites() if state.spec.waits_for_slow_sites else ()
+    """Clients of offline sites get only the slots that are left."""
+    offline_sites = state.offline_sites()
     offline = [client for client in free if state.roster.sites[client] in offline_sites]
     online = [client for client in free if state.roster.sites[client] not in offline_sites]
     return [*_pick(state, online, budget, group), *offline][:budget]
