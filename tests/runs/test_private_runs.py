@@ -140,9 +140,9 @@ def test_a_run_that_ends_early_costs_less_and_still_gets_its_scores(tmp_path, im
     ids=["counted", "unchecked"],
 )
 def test_a_simulation_warns_of_a_lost_class(tmp_path, evaluate, said):
-    """Two classes have the same pixels, so the model cannot find both."""
-    own = paint(tmp_path / "own", domains=("flat",), per_class=20) / "flat"
-    picture = next((own / "blue").iterdir()).read_bytes()
+    """Two classes have the same pixels, so the model cannot find both. Each has enough test images for a warning."""
+    own = paint(tmp_path / "own", domains=("flat",), per_class=60) / "flat"
+    picture = min((own / "blue").iterdir()).read_bytes()
     for number, file in enumerate(sorted([*own.glob("blue/*"), *own.glob("green/*")])):
         file.write_bytes(picture + bytes(number))
     made = private(
