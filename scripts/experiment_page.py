@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 from benchmarks.markdown import table
-from quorate.discovery.show.new_experiment import averages_models
+from quorate.infra.plugins import load
 from quorate.models._recommended import SIGLIP
 from quorate.orchestrator.experiment import key_list
 from quorate.orchestrator.experiment.best_settings import (
@@ -31,7 +31,7 @@ SECTION = """\
 These hold for sites, SigLIP and one class per image. An empty cell stands for the plain default.
 
 {table}
-- Other methods that simply average models are like `fedavg`, and `ridge` is like `gda`.
+- Other methods that train in rounds are like `fedavg`, and `ridge` is like `gda`.
 - With [standardised features](../methods.md#standardised-features), `fedins`, `perada` and `zoopfl` get other
   parameters. `quorate check FILE --verbose` shows them.
 - With secure aggregation and without `privacy`, the averaging methods get a [running sum](rounds.md#masked-sums).
@@ -65,7 +65,8 @@ def _table() -> str:
 
 def _settings(method: str) -> dict[str, Any]:
     backbone = Choice(name="open_clip", params={"repo": SIGLIP})
-    setup = Setup(Choice(name=method), averages_models(method), backbone, "single_label", Size(), has_sites=True)
+    takes_stand_ins = load("quorate.learning.methods", Choice(name=method)).takes_stand_ins
+    setup = Setup(Choice(name=method), takes_stand_ins, backbone, "single_label", Size(), has_sites=True)
     of_run = {
         "logistic": FEWER_UPDATES | PROPORTIONAL_GRACE,
         "fedclip": NARROW_GATE | NARROW_ENDING,

@@ -51,10 +51,10 @@ class Size:
 
 @dataclass(frozen=True)
 class Setup:
-    """What the best settings depend on. averages_models: as in `Method`."""
+    """What the best settings depend on. takes_stand_ins: as in `Method`."""
 
     method: Choice
-    averages_models: bool
+    takes_stand_ins: bool
     backbone: Choice
     objective: str
     size: Size
@@ -95,7 +95,7 @@ def best_counts(
     the floor cannot change later, so it must also suit a run that gets more sites.
     """
     counts = counts_for(asked, MASKS_FROM if has_masks else 1, spares_one=not has_privacy)
-    if has_masks and setup.averages_models and not has_running_sum:
+    if has_masks and setup.takes_stand_ins and not has_running_sum:
         counts["floor"] = min(asked, FLOOR)
         counts["quorum"] = max(counts["floor"], counts["quorum"])
     if setup.profile.is_one_shot and not setup.has_sites:
@@ -141,11 +141,9 @@ def _backbone(setup: Setup) -> dict[str, Any]:
 def _rounds(setup: Setup) -> dict[str, Any]:
     """A one-shot method needs one version. The second takes in late owners."""
     rounds: dict[str, Any] = {"versions": 2 if setup.profile.is_one_shot else 20}
-    if setup.averages_models:
+    if setup.takes_stand_ins:
         rounds |= {"min_updates": 10, "keep_latest": True}
-    elif setup.has_sites:
-        rounds["min_updates"] = 1
-    grace = PROPORTIONAL_GRACE if setup.has_sites and "keep_latest" in rounds else {}
+    grace = PROPORTIONAL_GRACE if setup.has_sites and setup.takes_stand_ins else {}
     return {f"rounds.{key}": value for key, value in rounds.items()} | grace
 
 

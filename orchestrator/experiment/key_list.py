@@ -66,7 +66,7 @@ back.
 A value that you write, in the file or with `--set`, is used or refused. Quorate lists all conflicts at once:
 
 ```text
-rounds.keep_latest is true, but method licfl does not simply average the owners' models; leave it out
+rounds.keep_latest is true, but method ridge cannot count an owner's update again; leave it out
 rounds.tolerance is 0.05, but method fedavg always makes all versions; leave it out
 ```
 

@@ -46,9 +46,8 @@ def fill_in(draft: Draft) -> Iterator[Change | Conflict | Note]:
     e = draft.experiment
     plain_form = e.method_profile.private_form_of
     method = Choice(name=plain_form) if plain_form and e.privacy else e.method  # either name gives the same run
-    averages = draft.method.averages_models
-    setup = Setup(method, averages, e.model.backbone, e.objective, _size(e), bool(e.sites))
-    if e.secure_aggregation and averages and not e.privacy:
+    setup = Setup(method, draft.method.takes_stand_ins, e.model.backbone, e.objective, _size(e), bool(e.sites))
+    if e.secure_aggregation and draft.method.averages_models and not e.privacy:
         e = with_unset(e, {"secure_aggregation.running_sum": True})
         draft = replace(draft, experiment=e)
     counts = {f"rounds.{key}": count for key, count in _counts(draft, setup).items()}

@@ -166,7 +166,7 @@ def against_latest_models(
     reasons = {
         MASKS_HIDE_MODELS: experiment.secure_aggregation and not experiment.has_running_sum,
         "with privacy, each update may count only once": experiment.privacy and not experiment.has_only_noise,
-        f"method {experiment.method.name} does not simply average the owners' models": not method.averages_models,
+        f"method {experiment.method.name} cannot count an owner's update again": not method.takes_stand_ins,
         f"aggregator {experiment.aggregator.name} uses earlier updates in its own way": aggregator.recalls,
         "FedBuff and FedAsync have their own rules": rounds.refill == "at_arrival" or rounds.apply == "mix",
         "a transform mixes each update with earlier ones": any(transform.remembers for transform in transforms),

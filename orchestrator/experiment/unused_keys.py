@@ -68,11 +68,11 @@ def drop_restart(draft: Draft) -> Iterator[Change]:
 
 
 def drop_short_tasks(draft: Draft) -> Iterator[Change]:
-    """Turn `rounds.short_tasks` off in private and synchronous runs, and for methods that average no models."""
+    """Turn `rounds.short_tasks` off in private and synchronous runs, and if nothing stands in for a slow owner."""
     e, rounds = draft.experiment, draft.experiment.rounds
     reasons = {
         "a private run keeps whole tasks": e.privacy,
-        f"method {e.method.name} does not simply average the owners' models": not draft.method.averages_models,
+        f"method {e.method.name} cannot count an owner's update again": not draft.method.takes_stand_ins,
         "rounds.quorum needs every owner that is asked": rounds.quorum >= rounds.in_flight,
         "rounds.keep_latest is off": not rounds.keep_latest,
         "no update may be late": not rounds.max_staleness,

@@ -70,6 +70,9 @@ class Traits:
     aggregates: the run's aggregator sums the updates. If false, the method does, and `aggregator` and `server_lr` have
     no effect.
     sees_each: the server half looks at single updates, not only at their sum.
+    stand_ins: its own `form` and `fold` can take an owner's latest update again, while that owner works on its next one
+    (`rounds.keep_latest`). If it `aggregates`, that update leads from the current model to the owner's. The default
+    hooks need no such trait. A subclass with its own `form`, `fold` or `merge` has it only if it states `traits`.
     groups: it may keep several variants of the model, each for some of the owners.
     ensembles: `refine` also gets the models of owners of other variants. Each owner keeps its variant, so that
     workers can refine several variants at the same time.
@@ -113,6 +116,7 @@ class Traits:
     cached: bool = True
     aggregates: bool = True
     sees_each: bool = False
+    stand_ins: bool = False
     groups: bool = False
     ensembles: bool = False
     means: tuple[str, ...] = ()
@@ -330,10 +334,13 @@ class Method(Plugin, ABC):
         """No parameters."""
 
     def __init_subclass__(cls, **options: object) -> None:
-        """Take over the facts of a profile that a loaded method is asked for too. Drop `noisy_steps`."""
+        """Take over the facts of a profile that a loaded method is asked for too. Drop unsafe traits."""
         super().__init_subclass__(**options)
-        if "traits" not in vars(cls) and isinstance(cls.traits, Traits) and cls.traits.noisy_steps:
-            cls.traits = replace(cls.traits, noisy_steps=False)  # its own code might read the images
+        if "traits" not in vars(cls) and isinstance(cls.traits, Traits):
+            if cls.traits.noisy_steps:
+                cls.traits = replace(cls.traits, noisy_steps=False)  # its own code might read the images
+            if cls.traits.stand_ins and vars(cls).keys() & {"form", "fold", "merge"}:
+                cls.traits = replace(cls.traits, stand_ins=False)  # or count an update twice
         if isinstance(profile := vars(cls).get("profile"), MethodProfile):
             cls.per_unit = profile.private_form or cls.per_unit
             cls._training_only = profile.training_only
@@ -416,12 +423,24 @@ class Method(Plugin, ABC):
         return False
 
     @property
+    def takes_stand_ins(self) -> bool:
+        """Whether an owner's latest update can count again while the owner works on its next one."""
+        traits = self.traits
+        can_repeat = traits.trains and not (traits.pools or traits.incremental or traits.clips)
+        return can_repeat and (traits.stand_ins or self._folds_models)
+
+    @property
     def averages_models(self) -> bool:
-        """Whether an update leads from the incoming model to the owner's, and the server needs only their mean."""
-        own, traits = type(self), self.traits
-        is_plain = all(getattr(own, name) is getattr(Method, name) for name in ("form", "fold", "refines"))
-        is_special = traits.groups or traits.pools or traits.mixed or traits.sees_each or traits.incremental
-        return is_plain and traits.trains and traits.sums and traits.aggregates and not (is_special or traits.clips)
+        """Whether the server also needs nothing but one mean of the owners' models."""
+        traits = self.traits
+        needs_more = traits.groups or traits.mixed or traits.sees_each or type(self).refines is not Method.refines
+        return self.takes_stand_ins and self._folds_models and not needs_more
+
+    @property
+    def _folds_models(self) -> bool:
+        """Whether an update leads from the incoming model to the owner's, and the run's aggregator folds it."""
+        is_plain = type(self).form is Method.form and type(self).fold is Method.fold
+        return is_plain and self.traits.sums and self.traits.aggregates
 
     @property
     def sends_plain_updates(self) -> bool:

@@ -8,7 +8,8 @@ import torch
 from quorate.api.functions import read
 from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.infra import plugins
-from quorate.learning.method import Method, Update
+from quorate.learning.method import Method, Sum, Update
+from quorate.learning.methods.licfl import Licfl
 from quorate.learning.readout import Cosine
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
@@ -22,6 +23,7 @@ from tests.support.small_runs import events
 ROUNDS = {"versions": 8, "min_updates": 1, "keep_latest": True}
 SLOW = {"south": 25}
 HALFWAY = "tests.runs.test_latest_models:Halfway"
+OWN_FOLD = "tests.runs.test_latest_models:OwnFold"
 GOALS = {"east": 0.0, "north": 30.0, "south": 90.0}
 
 
@@ -40,6 +42,13 @@ class Halfway(Method):
         return Update({"x": (GOALS[client.name] - client.incoming["x"]) / 2}, weight=1.0)
 
 
+class OwnFold(Halfway):
+    """Adds the updates up, so each must count once."""
+
+    def fold(self, aggregator, state, group):
+        return Sum()
+
+
 def joint(rounds=ROUNDS, method="fedclip", **changes):
     document = {"sites": SITES, "model": BACKBONE, "method": method, "rounds": rounds, "evaluate": {"alone": False}}
     return read(document | changes, "r", {})
@@ -56,7 +65,7 @@ def images(tmp_path_factory):
 
 @pytest.fixture
 def sites(images, tmp_path, monkeypatch):
-    monkeypatch.setattr(hospitals, "PLUGINS", (BACKBONE, HALFWAY))
+    monkeypatch.setattr(hospitals, "PLUGINS", (BACKBONE, HALFWAY, OWN_FOLD))
     return Federation(tmp_path, images, seconds=dict(SLOW))
 
 
@@ -151,7 +160,7 @@ def said(experiment):
     [
         ({"secure_aggregation": {"running_sum": False}, "sites": [*SITES, "west"]}, "masks hide each owner's model"),
         ({"privacy": {"epsilon": 8, "unit": "client"}}, "with privacy, each update may count only once"),
-        ({"method": "licfl"}, "method licfl does not simply average the owners' models"),
+        ({"method": OWN_FOLD}, f"method {OWN_FOLD} cannot count an owner's update again"),
         ({"aggregator": "ca2fl"}, "aggregator ca2fl uses earlier updates in its own way"),
         ({"transforms": ["momentum"]}, "a transform mixes each update with earlier ones"),
     ],
@@ -174,7 +183,35 @@ def test_check_says_what_a_slow_site_does():
     assert said(joint({"min_updates": 0, "max_staleness": 0, "in_flight": 3, "quorum": 2, "floor": 2})) == ""
 
 
-def test_the_methods_that_average_can_keep_models():
+def test_a_fold_from_outside_gets_each_update_once(sites):
+    outcome = sites.run(joint({"versions": 8}, method=OWN_FOLD))
+    assert not any(stand_ins(outcome))
+
+
+def test_a_subclass_with_its_own_fold_does_not_inherit_stand_ins():
+    class Summing(Licfl):
+        fold = OwnFold.fold
+
+    class Stating(Summing):
+        traits = Licfl.traits
+
+    class Renamed(Licfl):
+        pass
+
+    takes = [own(Licfl.Params()).takes_stand_ins for own in (Summing, Stating, Renamed)]
+    assert takes == [False, True, True]
+
+
+@pytest.mark.parametrize("method", ["licfl", "user_centric", "perada", "feddf", "fedmd", "zoopfl"])
+def test_a_method_that_takes_stand_ins_has_the_rounds_of_fedavg(method):
+    public = {"public": "shapes"} if method in ("perada", "feddf", "fedmd") else {}
+    keys = {"keep_latest", "short_tasks", "grace_s", "grace_factor", "min_updates", "quorum"}
+    rounds = joint({}, method=method, **public).rounds
+    assert rounds.keep_latest and rounds.short_tasks
+    assert rounds.model_dump(include=keys) == joint({}, method="fedavg").rounds.model_dump(include=keys)
+
+
+def test_the_methods_that_need_only_a_mean_are_known():
     family = FAMILIES["method"]
     averaging = {name for name in plugins.names(family) if plugins.load(family, Choice(name=name)).averages_models}
     assert averaging >= {"fedavg", "fedclip", "fedins", "fedlalr", "fedprox", "pfedmac", "promptfl", "tripleplay"}

@@ -247,13 +247,16 @@ def counted_updates(state: RunState, closed: Closed) -> list[Accepted]:
 def stand_ins(state: RunState, counted: Collection[Accepted]) -> list[Accepted]:
     """With `keep_latest`, return the last counted updates of the clients that are still working on their next one.
 
+    Only updates for the group of the counted ones stand in. `RunState.latest` has none from a client's earlier group.
     A client whose site is offline or whose task has expired is left out, so that it does not hold the others back.
     If sites are offline within seconds, their updates stay as long as those of a slow site would.
     """
     if not state.spec.keep_latest:
         return []
     working = {*state.training_clients(), *state.accepted_clients()} - {update.client for update in counted}
-    latest = [state.latest[client] for client in sorted(working) if client in state.latest]
+    closing = {update.group for update in counted}
+    kept = (state.latest[client] for client in sorted(working) if client in state.latest)
+    latest = [update for update in kept if update.group in closing]
     oldest = state.version - state.spec.max_staleness if state.rules.policy.goes_on_at_once else inf
     offline = state.offline_sites()
     return [update for update in latest if state.roster.sites[update.client] not in offline or update.base >= oldest]

@@ -2,7 +2,7 @@
 
 As in FedCompass (Li et al., arXiv 2309.14675), the number of local steps follows each owner's measured speed. Here the
 first task is whole, and so are the tasks of at least half of the owners and half of the images. So owners of similar
-speed train as in synchronous rounds.
+speed train as in synchronous rounds, and so does an owner with a variant of its own.
 """
 
 from bisect import bisect_left
@@ -18,20 +18,21 @@ LEAST_TRAINING = 0.5
 
 
 def with_portions(state: RunState, tasks: tuple[OpenTask, ...]) -> tuple[OpenTask, ...]:
-    """Return the training tasks with their portions. One that several owners share gets none, and stays whole."""
-    if not state.spec.short_tasks:
+    """Return the training tasks of a group with their portions. One that several owners share stays whole."""
+    if not (state.spec.short_tasks and tasks):
         return tasks
-    usual_s = _usual_s(state)
+    usual_s = _usual_s(state, tasks[0].group)
     return tuple(task if len(task.clients) > 1 else _shortened(state, task, usual_s) for task in tasks)
 
 
-def _usual_s(state: RunState) -> float:
-    """The time within which half of the online owners, with half of their images, do a whole task.
+def _usual_s(state: RunState, group: str) -> float:
+    """The time within which half of the group's online owners, with half of their images, do a whole task.
 
     Short tasks for an owner with most of the images doubled FedCLIP's rounds, and cost accuracy.
     """
     offline = state.offline_sites()
-    online = (pace for client, pace in state.paces.items() if state.roster.sites.get(client) not in offline)
+    own = (client for client in state.paces if state.group_of(client) == group)
+    online = (state.paces[client] for client in own if state.roster.sites.get(client) not in offline)
     paces = sorted(online, key=lambda pace: pace.usual_s)
     weights = list(accumulate(pace.weight for pace in paces))
     return paces[max((len(paces) - 1) // 2, bisect_left(weights, weights[-1] / 2))].usual_s if paces else 0.0

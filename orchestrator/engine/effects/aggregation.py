@@ -88,13 +88,14 @@ class Aggregation:
     def _step(self, accepted: Accepted, lag: int) -> Tensors:
         """The update itself; with `apply: mix` (FedAsync) the difference of base + update from the current model.
 
-        The latter also holds with `keep_latest`, and for the tensors that are means by the method's traits.
+        The latter also holds with `keep_latest` if the method `aggregates`, and for the tensors that are its `means`.
         """
         delta = self.admission.tensors(accepted)
-        means = self.plan.method.traits.means
+        traits = self.plan.method.traits
         if self.state.rules.begins_with_moments and not self.state.is_first_round:  # a stand-in may be a first update
             delta = {k: t for k, t in delta.items() if not k.startswith(ONCE)}
-        mixed = [k for k in delta if self.spec.apply == "mix" or self.spec.keep_latest or k.startswith(means)]
+        mixes_all = self.spec.apply == "mix" or (self.spec.keep_latest and traits.aggregates)
+        mixed = [k for k in delta if mixes_all or k.startswith(traits.means)]
         if not mixed or not lag:
             return delta
         base = self.context.commits.get_model(self.state.model_blobs[accepted.base][accepted.group])

@@ -353,13 +353,6 @@ def common_texts(method: str, backbone: str, objective: Objective, private: Priv
     }
 
 
-def averages_models(method: str) -> bool:
-    """Whether `rounds.keep_latest` suits the method. Loads torch, unless it is a solver, as the default is."""
-    if profile_of(method).is_solver:
-        return False
-    return bool(load("quorate.learning.methods", Choice(name=method)).averages_models)
-
-
 def _choice(backbone: str) -> Choice:
     written = yaml.safe_load(backbone_text(backbone))
     return Model.model_validate(written if isinstance(written, str) else {"backbone": written}).backbone

@@ -67,7 +67,13 @@ class FedMD(SeveralAdapters):
         training_only=("drawn", "learnt", "scores", "round"),
     )
     traits = Traits(
-        needs_public=True, lossy=False, aggregates=False, standardised=True, noisy_steps=True, noisy_state=True
+        needs_public=True,
+        lossy=False,
+        aggregates=False,
+        stand_ins=True,
+        standardised=True,
+        noisy_steps=True,
+        noisy_state=True,
     )
 
     class Params(AdaptersOfClients):

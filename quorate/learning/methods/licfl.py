@@ -76,7 +76,9 @@ class Licfl(LocalTraining):
         "the next round relative to those of the round before",
     )
     profile = MethodProfile(variants_param="cohorts", averages_for_visitors=True)
-    traits = Traits(sees_each=True, groups=True, objectives=OBJECTIVES, standardised=True, noisy_steps=True)
+    traits = Traits(
+        sees_each=True, stand_ins=True, groups=True, objectives=OBJECTIVES, standardised=True, noisy_steps=True
+    )
 
     class Params(Training):
         """The adapter, how a client trains it, and how the server finds cohorts and updates their models.

@@ -65,7 +65,9 @@ class UserCentric(LocalTraining):
         "with privacy, sigma comes from two noisy gradients on all images, and not from random parts",
     )
     profile = MethodProfile(variants_param="streams", averages_for_visitors=True)
-    traits = Traits(aggregates=False, sees_each=True, groups=True, means=("",), standardised=True, noisy_steps=True)
+    traits = Traits(
+        aggregates=False, sees_each=True, stand_ins=True, groups=True, means=("",), standardised=True, noisy_steps=True
+    )
 
     class Params(Training):
         """The adapter, how an owner trains it, and how the server mixes.

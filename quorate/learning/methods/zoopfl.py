@@ -72,7 +72,7 @@ class ZooPFL(Method):
         asks_black_box=True,
         has_personal_models=True,
     )
-    traits = Traits(standardised=True)
+    traits = Traits(stand_ins=True, standardised=True)
     against_noise = "learns through each owner's exact embedding and output map, which couple its patients"
 
     class Params(Querying, AutoSteps):

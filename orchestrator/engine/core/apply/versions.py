@@ -114,11 +114,11 @@ def _keep_latest(state: RunState, merged: facts.Merged, counted: list[Accepted])
         state.latest = dict(state.latest if merged.shares is None else merged.shares)
         return {}
     stand_ins = [update.client for update in owners.stand_ins(state, counted)]
-    is_centring = state.rules.experiment.privacy and state.version < state.rules.opening_rounds  # it has no models
-    if state.rules.keeps_latest and not is_centring:
+    is_opening = state.version - state.first_version < state.rules.opening_rounds  # its updates hold no models
+    if state.rules.keeps_latest and not is_opening:
         state.latest |= {update.client: update for update in counted}
     if state.spec.keep_latest:
-        oldest = state.version + 1 - 2 * state.spec.max_staleness
+        oldest = state.version + 1 - 2 * state.spec.max_staleness * len(state.roster.members)
         state.latest = {client: update for client, update in state.latest.items() if update.base >= oldest}
     return {"stand_ins": stand_ins} if stand_ins else {}
 
@@ -199,6 +199,8 @@ def _regroup(state: RunState, merged: facts.Merged) -> Iterator[JournalEntry]:
         yield _revoke(state, update, Rejected(reason="moved", detail=f"{update.group} is gone"), merged.at)
     if set(merged.groups) != set(state.rounds) or merged.assignment != state.commit.assignment:
         state.roster = groups.Roster.of(state.descriptions, merged.assignment, merged.groups)
+        homes = state.roster.home
+        state.latest = {client: update for client, update in state.latest.items() if update.group == homes.get(client)}
     depth = state.spec.max_staleness + 1
     rounds = {group: current for group, current in state.rounds.items() if group in merged.groups}
     for group in merged.groups:
