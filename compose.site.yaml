@@ -43,7 +43,7 @@ services:
     security_opt: ["no-new-privileges:true"]
     init: true
     tmpfs: [/tmp]
-    stop_grace_period: 25s
+    stop_grace_period: 10m30s # it finishes its task, which has ten minutes by default
     healthcheck:
       test: [CMD-SHELL, "find /tmp/heartbeat -newermt '-30 seconds' | grep -q ."]
       interval: 5s

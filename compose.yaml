@@ -227,7 +227,7 @@ services:
       <<: [*broker, *download, *messages]
       QUORATE_HEARTBEAT: /tmp/heartbeat
       QUORATE_DEVICE: ${QUORATE_DEVICE:-auto}
-    stop_grace_period: 25s # more than the 5 s in which a running task may finish, and the time to leave
+    stop_grace_period: 10m30s # it finishes its task, which has ten minutes by default
     volumes:
       - cache:/cache # features and weights, once for all workers
       - ./experiments:/app/experiments:ro

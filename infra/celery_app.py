@@ -84,6 +84,9 @@ class TaskHandler(Protocol):
     def beat(self, run: str, task_id: str, attempt: int) -> None:
         """Called in the parent, repeatedly, for each task that this worker has taken and no child has begun."""
 
+    def is_worth_finishing(self, run: str, task_id: str, attempt: int) -> bool:
+        """Called in the parent, repeatedly, for each task that this worker still has after SIGTERM."""
+
     def report_lost(self, failure: TaskFailure, error: str) -> None:
         """Called when a task has ended and could not report that itself. error: in full, for the log."""
 
@@ -205,11 +208,13 @@ def __getattr__(name: str) -> Any:
 def run_worker(app: App, *, name: str, queue: str, processes: int) -> int:
     """Serve one queue and return the exit status: 0 after a signal, 1 if no child can work any more.
 
-    After Ctrl-C or SIGTERM, running tasks have five seconds before they go back to the queue. That needs
-    REMAP_SIGTERM=SIGQUIT in the environment before this module is imported.
+    `celery_shutdown` says what signals do. That needs REMAP_SIGTERM=SIGQUIT in the environment before this module is
+    imported.
     """
+    assert app.handler is not None, "only an application with a handler runs tasks"
     celery_worker.safe_say = _log_signal if logs.is_json(read().log_json) else _print_signal
-    celery_worker.install_worker_int_handler = install_handlers  # Celery calls it after that for SIGTERM
+    # Celery calls this after it has installed its handler of SIGTERM.
+    celery_worker.install_worker_int_handler = partial(install_handlers, app.handler.is_worth_finishing)
     node = app.Worker(
         hostname=name,
         queues=[queue],

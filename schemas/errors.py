@@ -93,7 +93,7 @@ class ApprovalPending(Refused):
 
 
 class StillEncoding(QuorateError):
-    """A site has too many images left to encode for the deadline of a task. The same task will succeed later."""
+    """A worker has too many images left to encode for the deadline of a task. The same task will succeed later."""
 
 
 class DataError(QuorateError):

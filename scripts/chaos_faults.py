@@ -51,7 +51,7 @@ def worker_frozen(stack: ChaosStack, random: Random) -> Iterator[None]:
 
 @contextlib.contextmanager
 def worker_terminated(stack: ChaosStack, random: Random) -> Iterator[None]:
-    """SIGTERM to a worker, which returns its task to the queue."""
+    """SIGTERM to a worker, which finishes its task first."""
     random.choice(stack.workers()).child.terminate()
     yield
     stack.field.worker(ready=False)

@@ -31,9 +31,10 @@ from quorate.infra.queues.bus import TaskFailed, queue, stopped
 from quorate.infra.runtime import connect_worker, worker_key
 from quorate.infra.settings import forces_cpu, read
 from quorate.infra.sites.events import EventWriter
-from quorate.infra.state_store.state import StateStore
+from quorate.infra.state_store.state import StateStore, site_beat
 from quorate.infra.state_store.stream import StreamWriter
 from quorate.infra.terminal.host_commands import spelled
+from quorate.schemas.activity import Activity
 from quorate.schemas.errors import ConfigError, QuorateError, StoreError
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import TaskFailure, attempt_id, read_message, to_loop
@@ -57,6 +58,9 @@ MEMORY_S = 3600.0
 
 SLOW_S = 30.0
 """Seconds after which loading torch counts as slow, with a warning."""
+
+FILLING_CACHES = ("loading the backbone", "encoding images")
+"""A worker that is stopped does not wait for such work. It may take hours, and what is done stays in the cache."""
 
 DEVICES = Path("/dev")
 CARDS = ("nvidia[0-9]*", "dxg", "kfd")
@@ -204,6 +208,17 @@ class Process:
         """Send a heartbeat for a task that waits for a child to load; without it, its loss would go unnoticed."""
         with contextlib.suppress(StoreError):
             self._connect()[1].beat(run, attempt_id(task_id, attempt), HEARTBEAT_S)
+
+    def is_worth_finishing(self, run: str, task_id: str, attempt: int) -> bool:
+        """Whether the run hears the heartbeat of a task, and the task does more than fill this machine's caches."""
+        beat = attempt_id(task_id, attempt)
+        beat = site_beat(self.site, beat) if self.site and self.is_confined else beat
+        try:
+            note = self._connect()[1].notes(run, [beat]).get(beat)
+        except StoreError:
+            return False
+        busy = Activity.in_heartbeat(note or "")
+        return note is not None and not (busy and busy.work in FILLING_CACHES)
 
     def report_lost(self, failure: TaskFailure, error: str) -> None:
         """Report a task that ended without a report. One attempt is enough, because missing heartbeats show it too."""

@@ -52,7 +52,7 @@ class SiteState(RedisState):
         """
         with store_errors("beat"):
             found = {id: self._redis.set(key(run, "beat", id), "", nx=True, get=True, px=1) for id in attempt_ids}
-        return {id: str(note) for id, note in found.items() if note}
+        return {id: str(note) for id, note in found.items() if note is not None}
 
     def acquire(self, run: str, owner: str, ttl_s: float) -> bool:
         """As StateStore."""

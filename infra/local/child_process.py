@@ -28,6 +28,7 @@ class Child:
     stops_within_s: float = STOPS_WITHIN_S
     leftovers: Sequence[Path] = ()
     """Files that `stop` deletes."""
+    stop_signal: signal.Signals = signal.SIGTERM
 
     def ended(self) -> str:
         """How the process ended, with the last line of its log; empty while it runs."""
@@ -39,13 +40,13 @@ class Child:
         return f"{self.name} ended with {reason}: {lines[-1][:300] if lines else 'its log is empty'}"
 
     def terminate(self) -> None:
-        """Send SIGTERM, only once: a second one would cut short the soft shutdown of a worker."""
+        """Send its signal, only once: a second one would cut short the shutdown of a worker."""
         if self.process.poll() is None and not self.terminated:
-            self.process.terminate()
+            self.process.send_signal(self.stop_signal)
             self.terminated = True
 
     def stop(self, within_s: float | None = None) -> None:
-        """Send SIGTERM, and SIGKILL if the process does not end in time. Returns when it has ended."""
+        """Send its signal, and SIGKILL if the process does not end in time. Returns when it has ended."""
         self.terminate()
         try:
             self.process.wait(self.stops_within_s if within_s is None else within_s)

@@ -29,6 +29,11 @@ class Fork(multiprocessing.Process):
         """Its exit status, or None while it runs."""
         return self.exitcode
 
+    def send_signal(self, number: int) -> None:
+        """Send a signal, if it still runs."""
+        if self.pid and self.poll() is None:
+            os.kill(self.pid, number)
+
     def wait(self, timeout: float | None = None) -> int:
         """Wait until it has ended; its exit status. Raises subprocess.TimeoutExpired."""
         self.join(timeout)

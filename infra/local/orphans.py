@@ -16,7 +16,7 @@ import psutil
 from quorate.infra.clock import poll
 
 STOPS_WITHIN_S = 10.0
-"""Seconds from SIGTERM to SIGKILL. A worker gives its task five of them."""
+"""Seconds from SIGTERM to SIGKILL."""
 
 
 def orphans_of(lock: Path) -> list[psutil.Process]:

@@ -70,7 +70,7 @@ class CeleryBus:
         message; ConfigError if the task is too large or its deadline too long.
         """
         text = task.model_dump_json()
-        may_go_on = site and task.kind in STARTING  # the run waits for as long as such a task advances
+        may_go_on = task.kind in STARTING  # the run waits for as long as such a task advances
         soft = max(1, math.ceil(stretched(task.deadline_s) if may_go_on else task.deadline_s))
         if (size := len(text.encode())) > LARGEST:
             raise ConfigError(f"{task.task_id}: {size} bytes of JSON, at most {LARGEST} can be sent")

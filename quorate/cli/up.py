@@ -106,9 +106,10 @@ class Stack:
         return not set(self.ended()) - workers and workers != set(self.ended())
 
     def stop(self) -> None:
-        """Stop the workers, all at once, and then the servers that they need."""
+        """Stop the workers, all at once, and then the servers that they need. SIGTERM would wait for long tasks."""
         for child in self.children:
             if child.name.startswith("worker"):
+                child.stop_signal = signal.SIGINT
                 child.terminate()
         for child in reversed(self.children):
             child.stop()

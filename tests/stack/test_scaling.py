@@ -1,9 +1,13 @@
 """Workers that come and go during a run, told to stop with a task in hand; and simulated clients that do."""
 
+import json
 import signal
+import subprocess
 
 import pytest
 
+from quorate.infra.celery_app import SOFT_SHUTDOWN_S
+from quorate.infra.queues.celery_shutdown import PATIENCE_S
 from quorate.orchestrator.storage.commits import Commits
 from tests.stack.field import SYNC, Field, resolved, stage
 from tests.support import embedded
@@ -26,12 +30,18 @@ def test_from_one_worker_to_four_and_back_to_one(stage: Field) -> None:
         leaving = [holder, *(w for w in workers if w not in (holder, staying))]
         for worker in leaving:
             worker.child.process.send_signal(signal.SIGTERM)
-        for worker in leaving:
-            worker.leaves(0)  # although the task of one would never end
-        again = orders.trains("flat-0", 3, besides=[pid])
-        assert stage.worker_of(again) == staying
+        for worker in leaving[1:]:
+            worker.leaves(0)
+        with pytest.raises(subprocess.TimeoutExpired):  # a task that is given back has less time
+            holder.child.process.wait(PATIENCE_S + SOFT_SHUTDOWN_S + 2)
         second.unlink()
+    holder.leaves(0)
     orchestrator.leaves()
+    done = [
+        json.loads(line) for line in holder.child.log.read_text().partition("finishing its task")[2].splitlines()[1:]
+    ]
+    assert sum(line["event"] == "task done" for line in done) == 1  # it has taken no other
+    assert not stage.events("scaled", "resent") and len(list(orders.folder.glob("flat-0.3.at.*"))) == 1
     alone = embedded.run(resolved(stage.experiment("scaled", 6)), stage.folder / "alone")
     stage.equals("scaled", alone)
 

@@ -291,17 +291,19 @@ def test_the_monitor_shows_a_failure_although_its_id_has_succeeded_and_was_revok
         flower.child.stop()
 
 
-@pytest.mark.parametrize("is_ctrl_c", [False, True])
-def test_a_worker_that_is_told_to_stop_gives_its_task_back(stack: Stack, images: Path, is_ctrl_c: bool) -> None:
+@pytest.mark.parametrize("why", ["Ctrl-C", "second signal", "frozen child"])
+def test_a_worker_that_cannot_wait_for_its_task_gives_it_back(stack: Stack, images: Path, why: str) -> None:
     worker = stack.pool_worker()
     task = stack.send(stack.describe(asked_of("Blocking", root=str(images))))
     eventually(lambda: images.with_suffix(".pid").exists(), "the task is at work")
     eventually(lambda: stack.runtime.state.beating("toy", [task.attempt_id]) == {task.attempt_id}, "it has a heartbeat")
     eventually(lambda: stack.holds(task, "active"), "the parent knows that it has begun")
-    if is_ctrl_c:
-        os.killpg(worker.process.pid, signal.SIGINT)
-    else:
+    os.killpg(worker.process.pid, signal.SIGINT if why == "Ctrl-C" else signal.SIGTERM)
+    if why == "second signal":
+        eventually(lambda: "finishing its task" in worker.log.read_text(), "it has got the first one")
         worker.process.send_signal(signal.SIGTERM)
+    elif why == "frozen child":
+        os.kill(int(images.with_suffix(".pid").read_text()), signal.SIGSTOP)
     assert worker.process.wait(HANGS_S) == 0  # although the task would never end
     assert "terminating in 5.0 seconds" in worker.log.read_text()
     eventually(lambda: stack.runtime.state.beating("toy", [task.attempt_id]) == set(), "its heartbeats have ended")
@@ -335,7 +337,7 @@ def test_a_worker_gives_back_a_task_that_begins_just_as_it_is_told_to_stop(stack
             eventually(stack.listens, "it has had a turn to pass the task on")
             until_signalled.enter_context(frozen(parent))
         eventually(images.with_suffix(".pid").exists, "the child has begun, and the parent does not know it")
-        worker.process.send_signal(signal.SIGTERM)
+        worker.process.send_signal(signal.SIGINT)
     assert worker.process.wait(HANGS_S) == 0  # although the task would never end
     assert stack.runtime.bus.backlog(None) == 1
     images.with_suffix(".go").touch()
@@ -353,13 +355,13 @@ def test_a_worker_that_spawns_names_a_fault_replaces_its_child_and_gives_its_tas
         stack.answer(stack.send(stack.describe(asked_of("FullDisk"))))
         events = (base64.b64decode(json.loads(m["data"])["body"]) for m in monitor.listen() if m["type"] == "pmessage")
         failure = next(event for event in events if b"task-failed" in event)
-    late = stack.describe(asked_of("Blocking", root=str(tmp_path / "late"))).model_copy(update={"deadline_s": 1.0})
+    late = stack.describe(asked_of("Blocking", root=str(tmp_path / "late"))).model_copy(update={"deadline_s": 0.1})
     assert "within the deadline" in TaskFailure.model_validate_json(stack.answer(stack.send(late)).body).message
     task = stack.send(stack.describe(asked_of("Blocking", root=str(images))))
     pid = images.with_suffix(".pid")
     eventually(lambda: pid.exists() and bool(pid.read_text()), "the task is at work")
     assert b"spawn_main" in subprocess.check_output(["ps", "-ww", "-o", "command=", "-p", pid.read_text()])
-    worker.process.send_signal(signal.SIGTERM)
+    worker.process.send_signal(signal.SIGINT)
     assert worker.process.wait(HANGS_S) == 0
     images.with_suffix(".go").touch()
     stack.pool_worker()

@@ -1,6 +1,6 @@
 """Fills the feature cache without missing a deadline: a little in each `encode` task, before the first round of a run.
 
-A site that was not there then encodes in its other tasks, and asks for more time.
+A worker that was not there, or has lost its cache, then encodes in its other tasks, and asks for more time.
 """
 
 import contextlib
@@ -29,7 +29,7 @@ SHARE = 1 / 20
 """The share of its deadline for which a task encodes. One process can then answer all tasks that are sent together."""
 
 LATE_SHARE, LAST_SHARE = 2 / 3, 0.9
-"""After the first share of its deadline any other task of a site stops encoding, unless it will end by the second."""
+"""After the first share of its deadline any other task stops encoding, unless it will end by the second."""
 
 
 def within_deadline(started: float, deadline_s: float) -> Listener:

@@ -281,8 +281,9 @@ class Worker:
         return encodes if ended and ended.run == run else 0
 
     def _encoding_in_time(self, task: Task) -> contextlib.AbstractContextManager[None]:
+        """A worker in the loop's process takes none of the run's time, so it never has to ask for more."""
         listener = within_deadline(self._blobs.started, task.deadline_s)
-        return reporting_to(listener) if self.site else contextlib.nullcontext()
+        return reporting_to(listener) if self.site or self.shared else contextlib.nullcontext()
 
     def _allowed(self, message: Message) -> Message:
         return self._gate.allowed_part(message) if self._gate else message
@@ -312,19 +313,19 @@ class Worker:
         if self.site and is_delivery(task, self.site):
             keep_delivered(task, self._resources, self.site)
             return TaskOutput()
-        if self.site and task.kind not in STARTING:  # a large site has more time, but not for a hang
+        if task.kind not in STARTING:  # a large owner has more time, but not for a hang
             self._stall.limit_s = self._resources.read_setting(task.setting).experiment.rounds.slow_task_s
         setting, method = self._prepare(task)
         if task.kind == "init":
             return self._init(task, setting, method)
         if task.kind == "encode":
             return self._encode(task, setting, method)
-        if task.kind == "merge":
-            return self._refine(task, setting, method)
         if task.deadline_s > setting.experiment.rounds.deadline_s:  # the extra time is only for work that advances
             self._stall.limit_s = self._gpu.limit_s = setting.experiment.rounds.deadline_s
             if task.kind == "train":
                 self._blobs.deadline_key = "rounds.task_s"
+        if task.kind == "merge":
+            return self._refine(task, setting, method)
         run = self._by_variant if method.traits.mixed else self._clients
         output = run(task, setting, method) if task.clients else TaskOutput()  # such a task only brings the model
         if task.kind == "evaluate":
@@ -413,8 +414,7 @@ class Worker:
         activity.report("listing files")
         owners, record, changes = self._resources.begin(setting, task.run)
         activity.report("loading the backbone")
-        if self.site:  # the run has waited while the listing advanced
-            self._blobs.start_task(task.deadline_s, task.deadline_key)
+        self._blobs.start_task(task.deadline_s, task.deadline_key)  # the run has waited while the listing advanced
         if self._gate:
             always = self._resources.adds_noise
             training = [name for name, owner in owners.clients.items() if always or len(owner.parts.train)]
@@ -462,12 +462,13 @@ class Worker:
             return None
         codec = self._codec(setting)
         sizes = [expected_size(method.form(model), codec) for model in state.tensors.values()]
-        return FutureUpload(max(sizes, default=0), setting.experiment.rounds.deadline_s)
+        return FutureUpload(max(sizes, default=0), setting.experiment.rounds.slow_task_s)
 
     @one_thread()
     def _refine(self, task: Task, setting: Setting, method: Method) -> TaskOutput:
         """Refine a merged model, and upload it."""
         files, public, encodes = self._resources.public(setting, task.run)
+        activity.report("training")
         model = self._resources.model(task.inputs["model"])
         chosen = self._device(setting, method.variant(task.group) if method.traits.mixed else method, size(model))
 
