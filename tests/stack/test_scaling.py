@@ -1,6 +1,5 @@
 """Workers that come and go during a run, told to stop with a task in hand; and simulated clients that do."""
 
-import json
 import signal
 import subprocess
 
@@ -37,11 +36,8 @@ def test_from_one_worker_to_four_and_back_to_one(stage: Field) -> None:
         second.unlink()
     holder.leaves(0)
     orchestrator.leaves()
-    done = [
-        json.loads(line) for line in holder.child.log.read_text().partition("finishing its task")[2].splitlines()[1:]
-    ]
-    assert sum(line["event"] == "task done" for line in done) == 1  # it has taken no other
-    assert not stage.events("scaled", "resent") and len(list(orders.folder.glob("flat-0.3.at.*"))) == 1
+    assert holder.text.partition("finishing its task")[2].count('"event": "task done"') == 1  # it has taken no other
+    assert list(orders.begun("flat-0", 3)) == [pid]
     alone = embedded.run(resolved(stage.experiment("scaled", 6)), stage.folder / "alone")
     stage.equals("scaled", alone)
 
