@@ -42,7 +42,7 @@ frontend sites
   bind {listen.host}:{listen.port} ssl crt server.pem
   stick-table type ipv6 size 10k expire 1m store conn_cur
   tcp-request connection track-sc0 src
-  tcp-request connection reject if {{ sc0_conn_cur gt 500 }}
+  tcp-request connection reject if {{ sc0_conn_cur gt 1000 }}
   tcp-request inspect-delay 30s
   tcp-request content accept if {{ req.len gt 0 }}
   tcp-request content reject
