@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 from typing import Literal
 
 Trouble = Literal["healthy", "slow", "random", "encodes", "slow-line", "dies-in-training", "first-run"]
+Protection = Literal["masked", "noise", "none"]
 
 SITES, SLOWER_BY, SLOW_CHANCE, DIES_AFTER_VERSION, LINE_BITS_PER_S = 4, 6, 0.25, 2, 2e6
 METHODS = ("fedclip", "logistic", "lora")
@@ -22,13 +23,13 @@ IDLE_GOAL = 0.1
 class Case:
     """is_synchronous: a baseline, whose rounds wait for whole tasks of all live sites.
 
-    has_noise: the sites are at the level `noise`, and do not mask their updates.
+    protection: of the updates. Without masks, it is the level of the sites.
     """
 
     method: str
     trouble: Trouble
     is_synchronous: bool = False
-    has_noise: bool = False
+    protection: Protection = "masked"
 
     @property
     def overrides(self) -> tuple[str, ...]:
@@ -38,7 +39,7 @@ class Case:
     @property
     def name(self) -> str:
         rounds = "-synchronous" * self.is_synchronous
-        return f"{'noise' if self.has_noise else 'masked'}{SITES}-{self.method}-{self.trouble}{rounds}"
+        return f"{self.protection}{SITES}-{self.method}-{self.trouble}{rounds}"
 
     @property
     def baseline(self) -> "Case":

@@ -200,8 +200,10 @@ class Federation:
     def _write_experiment(self, method: str) -> None:
         """With a key holder, `quorate init` turns masks on."""
         if not (self.folder / f"{method}.yaml").exists():
-            backbone = [f"--backbone={BACKBONES[method]}"] if method in BACKBONES else []
-            self.command("init", f"--to={method}.yaml", f"--method={method}", *backbone)
+            self.command("init", f"--to={method}.yaml", f"--method={method}", *self._options_of_init(method))
+
+    def _options_of_init(self, method: str) -> list[str]:
+        return [f"--backbone={BACKBONES[method]}"] if method in BACKBONES else []
 
     def _warm_up(self, method: str) -> None:
         """Let every site encode and train once. `lora` trains from its second round on."""

@@ -76,7 +76,7 @@ class Events:
         return found
 
 
-def measure(federation: Federation, case: Case, seed: int) -> Trial:
+def measure(federation: Federation, case: Case, seed: int, *overrides: str) -> Trial:
     """Time a run from the start of `quorate submit` to the end of `quorate watch`, or cancel it at the limit."""
     federation.prepare(case)
     idleness = Idleness(federation) if case.trouble == "first-run" else None
@@ -85,7 +85,7 @@ def measure(federation: Federation, case: Case, seed: int) -> Trial:
         if case.trouble in ("slow", "first-run"):
             slowness.enter_context(slowness.slowed(federation.troubled))
         began, began_wall = time.monotonic(), time.time()
-        run = federation.submit(case.name, case.method, *case.overrides)
+        run = federation.submit(case.name, case.method, *case.overrides, *overrides)
         watch = federation.watch(run)
         events = Events(spool.Spool(federation.folder / spool.FOLDER).job(run).events)
         while (is_over := watch.process.poll() is None) and time.monotonic() < began + federation.limit_s:
@@ -177,8 +177,9 @@ def _flaws(federation: Federation, case: Case, run: str, events: Sequence[Event]
     answers = (e["facts"] for e in events if e["event"] == "answered")
     has_encoded = any(answer.get("encodes") for answer in answers)
     must_encode = case.trouble in ("encodes", "first-run")
+    protection = "noise" if experiment.get("privacy") else "masked" if experiment.get("secure_aggregation") else "none"
     found = {
-        "updates were not protected": not experiment.get("privacy" if case.has_noise else "secure_aggregation"),
+        f"the protection was {protection}": protection != case.protection,
         "the site was never killed": case.trouble == "dies-in-training" and federation.troubled in federation.members,
         "images were encoded": has_encoded and not must_encode and case.method != "lora",
         "no image was encoded": must_encode and not has_encoded,
