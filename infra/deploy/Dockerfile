@@ -68,6 +68,9 @@ ENV PATH=/opt/venv/bin:$PATH \
 # starts commands with tini, which passes signals on and reaps orphans.
 RUN apt-get update && apt-get install --yes --no-install-recommends tini && rm -rf /var/lib/apt/lists/*
 RUN install -d -o 10001 -g 10001 /copies /site /invitation /weights
+# GKE mounts NVIDIA's driver and its programs here, and leaves it to the image to look for them.
+ENV LD_LIBRARY_PATH=/usr/local/nvidia/lib64 \
+    PATH=$PATH:/usr/local/nvidia/bin
 RUN --mount=type=bind,from=wheel,source=/dist,target=/dist \
     pip --python /opt/venv install --no-cache-dir --no-deps --no-index /dist/*.whl
 USER 10001:10001

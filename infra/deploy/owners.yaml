@@ -59,7 +59,7 @@ services:
     depends_on: # not on `invite`, or a new owner would make Compose replace all sites
       gateway: {condition: service_healthy}
       relay: {condition: service_started}
-    stop_grace_period: 25s
+    stop_grace_period: 630s # to finish its task
     healthcheck:
       test: [CMD-SHELL, "find /tmp/heartbeat -newermt '-30 seconds' | grep -q ."]
       interval: 3s
@@ -70,6 +70,8 @@ services:
   # As the worker of compose.gpu.yaml, but it does not build the image. Each site uses one GPU, in turn.
   gpu:
     image: ${GPU_IMAGE:-${QUORATE_IMAGE:-quorate:local}-cuda}
+    environment:
+      QUORATE_DEVICE: ${QUORATE_DEVICE:-cuda} # it stops if it can use no GPU
     deploy:
       replicas: 1
       resources:

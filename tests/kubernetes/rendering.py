@@ -69,6 +69,11 @@ def containers(pod: Object) -> list[Object]:
     return [*pod["spec"].get("initContainers", []), *pod["spec"]["containers"]]
 
 
+def container(objects: list[Object], name: str) -> Object:
+    (found,) = [one for pod in pods(objects) for one in containers(pod) if one["name"] == name]
+    return found
+
+
 def variables(container: Object) -> dict[str, Any]:
     """Return a container's environment. A variable from a Secret has its reference as its value."""
     return {entry["name"]: entry.get("value", entry.get("valueFrom")) for entry in container.get("env", [])}

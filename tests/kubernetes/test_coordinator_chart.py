@@ -16,7 +16,7 @@ from quorate.infra.settings import PREFIX, Settings
 from quorate.infra.terminal.host_commands import HostCommands
 from quorate.schemas.advice import Command, Flag, render
 from tests.kubernetes.cluster import CHARTS, ROOT
-from tests.kubernetes.rendering import Helm, Object, containers, of_kind, pods, variables
+from tests.kubernetes.rendering import Helm, Object, container, containers, of_kind, pods, variables
 
 pytestmark = pytest.mark.charts
 
@@ -32,11 +32,6 @@ def example(name: str) -> dict[str, Any]:
 
 def by_component(objects: list[Object]) -> dict[str, Object]:
     return {found["metadata"]["labels"][COMPONENT]: found for found in objects}
-
-
-def container(objects: list[Object], name: str) -> Object:
-    (found,) = [one for pod in pods(objects) for one in containers(pod) if one["name"] == name]
-    return found
 
 
 def sources(pod: Object, kind: str) -> list[Object]:
@@ -100,7 +95,7 @@ def test_keda_counts_the_queue_of_the_pool_and_owns_the_replicas(helm: Helm) -> 
     assert "replicas" not in workers["spec"]
     assert scaler["spec"]["scaleTargetRef"]["name"] == workers["metadata"]["name"]
     triggers = {trigger["name"]: trigger["metadata"] for trigger in scaler["spec"]["triggers"]}
-    assert triggers.keys() == set(scaler["spec"]["advanced"]["scalingModifiers"]["formula"].split(" + "))
+    assert triggers.keys() == set(re.findall("[a-z]+", scaler["spec"]["advanced"]["scalingModifiers"]["formula"]))
     assert triggers["waiting"]["listName"] == bus.KEYS + bus.POOL
     assert triggers["waiting"].items() >= {"address": "redis.example:6379", "enableTLS": "true"}.items()
 
@@ -124,19 +119,13 @@ def test_the_load_balancer_listens_on_the_public_port(helm: Helm, public: str, g
     assert [one["port"] for one in service["spec"]["ports"]] == [port]
 
 
-def test_policies_admit_outsiders_only_to_the_gateway(helm: Helm) -> None:
-    objects = helm.render(CHART, GATEWAY | {"networkPolicy": {"enabled": True}})
-    policies = {name: one["spec"] for name, one in by_component(of_kind(objects, "NetworkPolicy")).items()}
-    labels = {name: pod["metadata"]["labels"] for name, pod in by_component(pods(objects)).items()}
-    assert policies["coordinator"]["ingress"] == [{"ports": [{"port": 8443}]}]
-    assert container(objects, "gateway")["ports"][0]["containerPort"] == 8443
-    for server in ("redis", "s3"):
-        assert policies[server]["podSelector"]["matchLabels"].items() <= labels[server].items()
-        (rule,) = policies[server]["ingress"]
-        assert rule["ports"] == [{"port": container(objects, server)["ports"][0]["containerPort"]}]
-        peers = [peer["podSelector"]["matchLabels"].items() for peer in rule["from"]]
-        admitted = {name for name, own in labels.items() if any(peer <= own.items() for peer in peers)}
-        assert admitted == {"coordinator", "test"}
+@pytest.mark.parametrize(
+    ("values", "replicas"),
+    [({}, 2), (GATEWAY, 1), (GATEWAY | {"workers": {"replicas": 0}}, 0), (GATEWAY | {"workers": {"replicas": 3}}, 3)],
+)
+def test_the_pool_keeps_one_worker_beside_the_gateway(helm: Helm, values: dict[str, Any], replicas: int) -> None:
+    (workers,) = of_kind(helm.render(CHART, values), "Deployment")
+    assert workers["spec"]["replicas"] == replicas
 
 
 def test_images_and_scripts_are_those_of_compose(helm: Helm) -> None:
@@ -182,6 +171,7 @@ def test_advice_is_spelled_for_kubectl(helm: Helm) -> None:
     assert render(Command("check", "site.yaml"), host) == "quorate check site.yaml"
     assert "exec deploy/demo-quorate-worker" in render(Command("check", Flag("gpu")), host)
     assert render(Command("init", "YOUR_FOLDER"), host).endswith("workers.images.existingClaim=YOUR_CLAIM")
+    assert render(Command("up", Flag("workers", "1")), host).endswith("--set workers.replicas=1")
     opening = render(Command("up", Flag("public", "HOST:PORT")), host)
     assert opening.startswith("helm -n lab upgrade demo ") and opening.endswith("LoadBalancer,gateway.public=HOST:PORT")
     assert host.stored(f"see {inside} watch a, or quorate runs") == f"see {inside} watch a, or {inside} runs"
@@ -204,7 +194,6 @@ def test_odd_release_names_give_valid_and_distinct_names(helm: Helm) -> None:
         ({"s3": {"url": "http://own", "existingSecret": "s3"}}, "url"),
         (GATEWAY | {"redis": OWN_REDIS}, "redis.url"),
         (GATEWAY | {"s3": {"url": "https://own/bucket", "existingSecret": "s3"}}, "s3.url"),
-        (GATEWAY | {"workers": {"gpus": 1}}, "no pool"),
         ({"gateway": {"enabled": True, "service": {"type": "NodePort"}}}, "gateway.public"),
         ({"gateway": {"enabled": True, "public": "hub:30443", "service": {"type": "NodePort"}}}, "service.nodePort"),
         ({"gateway": {"enabled": True, "service": {"nodePort": 30443}}}, "gateway.service.type"),

@@ -121,11 +121,8 @@ def test_values_set_the_gpus_and_the_tolerations(helm):
 
 
 def test_the_network_policy_admits_nobody_and_limits_egress_only_with_rules(helm):
-    assert not of_kind(helm.render(CHART, SITE), "NetworkPolicy")
-    for values, types in (
-        (SITE | {"networkPolicy": {"enabled": True}}, ["Ingress"]),
-        (HOSPITAL, ["Ingress", "Egress"]),
-    ):
+    assert not of_kind(helm.render(CHART, SITE | {"networkPolicy": {"enabled": False}}), "NetworkPolicy")
+    for values, types in ((SITE, ["Ingress"]), (HOSPITAL, ["Ingress", "Egress"])):
         objects = helm.render(CHART, values)
         (policy,) = of_kind(objects, "NetworkPolicy")
         assert policy["spec"]["policyTypes"] == types and "ingress" not in policy["spec"]

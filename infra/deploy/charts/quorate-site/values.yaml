@@ -49,7 +49,10 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The number of nvidia.com/gpu. The site starts a process for each.
+# How long a stopped site may take to finish its task. By default 630.
+terminationGracePeriodSeconds: null
+
+# The number of nvidia.com/gpu. The site starts a process for each, and stops if it can use none.
 gpus: 0
 resources:
   requests: {cpu: 500m, memory: 2Gi}
@@ -60,7 +63,7 @@ priorityClassName: ""
 runtimeClassName: ""
 
 # If only a group may read the images, add it to `supplementalGroups`. Choose the user before the first start, because
-# only it may read the credentials.
+# only it may read the credentials. The pod has the SELinux level of its namespace, unless you set `seLinuxOptions.level`.
 podSecurityContext:
   runAsUser: 10001
   runAsGroup: 10001
@@ -68,7 +71,7 @@ podSecurityContext:
 
 networkPolicy:
   # Refuse every incoming connection.
-  enabled: false
+  enabled: true
   # If there are rules, the pod may connect only to what they name. Include DNS and the coordinator's gateway.
   egress: []
 

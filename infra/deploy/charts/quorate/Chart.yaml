@@ -1,6 +1,6 @@
 apiVersion: v2
 name: quorate
-description: The coordinator of a Quorate federation, with a pool of workers or a gateway for sites
+description: The coordinator of a Quorate federation, with a pool of workers and a gateway for sites
 type: application
 version: 0.40.0
 appVersion: "0.40.0"

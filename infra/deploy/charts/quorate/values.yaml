@@ -19,7 +19,8 @@ keyHolder: ""
 # They replace the chart's own.
 extraEnv: [] # e.g. [{name: HF_HUB_OFFLINE, value: "1"}]
 
-# For every pod. On OpenShift, set the three ids to null.
+# For every pod. On OpenShift, set the three ids to null. Elsewhere, the pods of a namespace get one SELinux level, so
+# that they can share claims. `seLinuxOptions.level` replaces it.
 podSecurityContext:
   runAsUser: 10001
   runAsGroup: 10001
@@ -49,11 +50,11 @@ flower:
   resources:
     requests: {cpu: 20m, memory: 256Mi}
 
-# Opens the coordinator to sites. They then do the work, so there is no pool.
+# Opens the coordinator to sites.
 gateway:
   enabled: false
   public: "" # HOST[:PORT] as sites see it; empty for sites in this cluster
-  tlsSecret: "" # your own certificate (tls.crt and tls.key) instead of a private CA
+  tlsSecret: "" # your own certificate instead of a private CA: tls.crt, tls.key and perhaps ca.crt, as from cert-manager
   service:
     type: ClusterIP # LoadBalancer or NodePort for sites outside the cluster
     port: null # by default that of `public`, or 443
@@ -65,16 +66,17 @@ gateway:
   resources: # for the gateway, the relay and the init containers, each
     requests: {cpu: 20m, memory: 128Mi}
 
-# The pool, whose workers play simulated owners.
+# The pool. Its workers play simulated owners, and do the coordinator's part of methods such as perada and feddf.
 workers:
-  replicas: 2
-  gpus: 0 # nvidia.com/gpu for each worker; the image then needs torch's CUDA build
+  replicas: null # by default 2, or 1 with the gateway
+  terminationGracePeriodSeconds: null # for a stopped worker to finish its task; by default 630
+  gpus: 0 # nvidia.com/gpu for each worker. It stops if it can use none, so the image needs torch's CUDA build.
   image: {} # what differs from `image` above, e.g. {tag: local-cuda}
   # Your images, read-only at /data. Workers on several nodes need a ReadOnlyMany or ReadWriteMany claim.
   images: {existingClaim: "", subPath: ""}
   # Copies of backbones from `quorate weights`, for a cluster without internet.
   weights: {existingClaim: "", subPath: ""}
-  # Features and downloaded models. Without a claim, each worker has its own cache and loses it with its pod.
+  # Features and downloaded models. Without a claim, each new pod downloads and encodes again.
   # Workers on several nodes need a ReadWriteMany claim with working file locks.
   cache: {existingClaim: ""}
   # Lets KEDA 2.12 or newer set the replicas from the tasks that wait or run. We have not run this.
@@ -82,7 +84,7 @@ workers:
     enabled: false
     minReplicas: 1
     maxReplicas: 8
-    tasksPerWorker: 2
+    tasksPerWorker: 2 # waiting tasks for each further worker; every running task has its own
     cooldownSeconds: 300
   resources:
     requests: {cpu: 200m, memory: 2Gi}
@@ -129,12 +131,17 @@ s3:
   affinity: {}
   priorityClassName: ""
 
-# A Secret with the key `ca.crt`: the CA of your own Redis and S3, if the system does not trust it.
+# A Secret with the key `ca.crt`: the CA of your own Redis or S3. The pods trust it beside the public ones.
 caSecret: ""
 
 # Admits only the connections that the pods need. It does not limit what leaves them.
 networkPolicy:
-  enabled: false
+  enabled: true
   gatewayFrom: [] # peers that may reach the gateway; empty admits everyone
-  monitoringFrom: [] # peers that may reach Flower (5555) and the service's metrics (9464); empty admits nobody
-  kedaNamespace: keda # KEDA reads the queue from Valkey
+  # Peers that may reach Flower (5555) and the service's metrics (9464); empty admits nobody. These metrics have no
+  # password, and name the sites. `kubectl port-forward` and the probes need no entry.
+  monitoringFrom:
+    - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
+    - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: prometheus}}
+    - podSelector: {matchLabels: {app.kubernetes.io/name: prometheus}} # in this release's namespace
+  kedaNamespace: keda # where KEDA runs, which reads the queue from Valkey

@@ -17,7 +17,6 @@ tolerations:
   - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
 podSecurityContext: {supplementalGroups: [2000]}
 networkPolicy:
-  enabled: true
   egress:
     - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
     - to: [{ipBlock: {cidr: 192.0.2.7/32}}]

@@ -52,6 +52,7 @@ HF_HOME: /site/cache/huggingface
 TORCH_HOME: /site/cache/torch
 QUORATE_HEARTBEAT: /tmp/heartbeat
 QUORATE_LOG: {{ .Values.logLevel }}
+{{ include "quorate.deviceEnv" .Values }}
 {{- /* The other commands in a site's messages are the coordinator's. */}}
 QUORATE_COMMANDS: |
   approve, delete: {{ include "site.exec" (list . "-it") }} quorate {}
@@ -66,6 +67,7 @@ HF_HUB_OFFLINE: "1"
 {{/* Refuses what the schema cannot explain. */}}
 {{- define "site.check" -}}
 {{- $values := .Values -}}
+{{- include "quorate.checkEnabled" . -}}
 {{- if eq $values.role "key-holder" -}}
   {{- $ofSites := dict "images" $values.images.existingClaim "policy" $values.policy "siteYaml" $values.siteYaml -}}
   {{- $ofSites = merge $ofSites (pick $values "enrolmentSecret" "gpus") (dict "weights" $values.weights.existingClaim) -}}

@@ -1,12 +1,8 @@
 {{- $component := list . .Values.role -}}
 {{- $isSite := eq .Values.role "site" -}}
-{{- $heartbeat := include "quorate.healthCheck" (list . "worker") | fromYaml -}}
+{{- $heartbeat := "find /tmp/heartbeat -newermt '-30 seconds' | grep -q ." -}}
 {{- /* A pod that names one claim in two volumes may never start. */ -}}
 {{- $weightsVolume := eq .Values.weights.existingClaim .Values.images.existingClaim | ternary "images" "weights" -}}
-{{- $resources := deepCopy .Values.resources -}}
-{{- with .Values.gpus -}}
-  {{- $resources = merge (dict "limits" (dict "nvidia.com/gpu" .)) $resources -}}
-{{- end -}}
 # A StatefulSet starts its next pod only after the last one has ended. After a forced deletion, a lock does the same.
 apiVersion: apps/v1
 kind: StatefulSet
@@ -18,7 +14,7 @@ metadata:
 spec:
   replicas: 1
   serviceName: {{ include "quorate.fullname" . }} # there is no such Service, but Kubernetes before 1.33 wants a name
-  podManagementPolicy: Parallel # or an upgrade would not replace a pod that is not ready
+  {{- include "quorate.replacesUnreadyPod" (list . (include "quorate.fullname" .)) | nindent 2 }}
   selector:
     matchLabels:
       {{- include "quorate.selectorLabels" $component | nindent 6 }}
@@ -32,7 +28,7 @@ spec:
     spec:
       {{- include "quorate.pod" (list . .Values) | nindent 6 }}
       shareProcessNamespace: true # the pod's own first process then reaps orphans
-      terminationGracePeriodSeconds: 25
+      terminationGracePeriodSeconds: {{ include "quorate.gracePeriod" .Values }}
       containers:
         - name: {{ .Values.role }}
           {{- include "quorate.container" .Values.image | nindent 10 }}
@@ -40,10 +36,10 @@ spec:
           workingDir: /site
           env:
             {{- include "quorate.variables" (list (include "site.env" . | fromYaml) .Values.extraEnv) | nindent 12 }}
-          resources:
-            {{- toYaml $resources | nindent 12 }}
+          resources: {{ include "quorate.resourcesWithGpus" .Values }}
           readinessProbe:
-            {{- toYaml $heartbeat | nindent 12 }}
+            exec:
+              command: [sh, -c, {{ toJson $heartbeat }}]
             periodSeconds: 5
             timeoutSeconds: 5
           # It restarts a site whose task hangs, but not one that is starting or has lost its coordinator.
@@ -52,11 +48,12 @@ spec:
               command:
                 - sh
                 - -c
-                - {{ printf "%s || python -m quorate.cli._containers may-lack-heartbeat" (last $heartbeat.exec.command) | toJson }}
+                - {{ printf "%s || python -m quorate.cli._containers may-lack-heartbeat" $heartbeat | toJson }}
             initialDelaySeconds: 60
             periodSeconds: 60
             timeoutSeconds: 120
             failureThreshold: 3
+            terminationGracePeriodSeconds: 30 # that task would never finish
           volumeMounts:
             - {name: state, mountPath: /site}
             - {name: tmp, mountPath: /tmp}

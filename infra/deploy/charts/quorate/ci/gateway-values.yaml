@@ -5,5 +5,4 @@ gateway:
   service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24]}
 keyHolder: site:keys
 networkPolicy:
-  enabled: true
   gatewayFrom: [{ipBlock: {cidr: 192.0.2.0/24}}]

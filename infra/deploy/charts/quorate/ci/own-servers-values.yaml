@@ -5,4 +5,3 @@ coordinator: {existingSecret: own-keys, persistence: {existingClaim: own-runs}}
 flower: {existingSecret: own-flower}
 imagePullSecrets: [{name: registry}]
 extraEnv: [{name: HTTPS_PROXY, value: "http://proxy.example:3128"}]
-networkPolicy: {enabled: true}

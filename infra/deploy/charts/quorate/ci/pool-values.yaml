@@ -9,5 +9,4 @@ workers:
   keda: {enabled: true}
 keyHolder: https://keys.example
 networkPolicy:
-  enabled: true
-  monitoringFrom: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
+  monitoringFrom: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: metrics}}}]

@@ -17,8 +17,12 @@ kubectl -n {{ .Release.Namespace }}
 {{ include "quorate.kubectl" . }} exec -i {{ include "quorate.coordinatorPod" . }} -- quorate submit /dev/stdin
 {{- end }}
 
+{{/* (list $ KEY=VALUE...) A subchart must not take the place of its parent, and has its values under its name. */}}
 {{- define "quorate.upgrade" -}}
-helm -n {{ .Release.Namespace }} upgrade {{ .Release.Name }} infra/deploy/charts/quorate --reuse-values
+{{- $root := first . -}}
+{{- $chart := $root.Chart.IsRoot | ternary "infra/deploy/charts/quorate" "YOUR_CHART" -}}
+{{- $under := $root.Chart.IsRoot | ternary "" (print $root.Chart.Name ".") -}}
+helm -n {{ $root.Release.Namespace }} upgrade {{ $root.Release.Name }} {{ $chart }} --reuse-values --set {{ $under }}{{ rest . | join (print "," $under) }}
 {{- end }}
 
 {{/* The next step towards training on the user's own images. */}}
@@ -28,7 +32,7 @@ helm -n {{ .Release.Namespace }} upgrade {{ .Release.Name }} infra/deploy/charts
 {{- else if .Values.workers.images.existingClaim -}}
 {{ include "quorate.inWorker" . }} quorate init /data --to /tmp/data.yaml
 {{- else -}}
-{{ include "quorate.upgrade" . }} --set workers.images.existingClaim=YOUR_CLAIM
+{{ include "quorate.upgrade" (list . "workers.images.existingClaim=YOUR_CLAIM") }}
 {{- end -}}
 {{- end }}
 
@@ -37,8 +41,9 @@ helm -n {{ .Release.Namespace }} upgrade {{ .Release.Name }} infra/deploy/charts
 {{- $kubectl := include "quorate.kubectl" . -}}
 {{- $pod := include "quorate.coordinatorPod" . -}}
 init YOUR_FOLDER: {{ include "quorate.init" . }}
-up --public *, up --public: {{ include "quorate.upgrade" . }} --set gateway.enabled=true,gateway.service.type=LoadBalancer,gateway.public=HOST:PORT
-up --workers 1, join, approve, ledger, weights, key-holder, worker, check site.yaml: quorate {}
+up --public *, up --public: {{ include "quorate.upgrade" (list . "gateway.enabled=true" "gateway.service.type=LoadBalancer" "gateway.public=HOST:PORT") }}
+up --workers 1: {{ include "quorate.upgrade" (list . "workers.replicas=1") }}
+join, approve, ledger, weights, key-holder, worker, check site.yaml: quorate {}
 up, service, relay: {{ $kubectl }} rollout restart statefulset/{{ include "quorate.name" (list . "coordinator") }}
 run --resume: {{ include "quorate.inService" . }} quorate submit --resume
 serve: {{ $kubectl }} port-forward {{ $pod }} 8000 >/dev/null & {{ $kubectl }} exec -it {{ $pod }} -- quorate {}

@@ -42,6 +42,12 @@
 {{ .Values.gateway.public | default $inCluster }}
 {{- end }}
 
+{{/* The size of the pool without KEDA. Beside sites, it has only the coordinator's part of a method to do. */}}
+{{- define "quorate.workerCount" -}}
+{{- $given := .Values.workers.replicas -}}
+{{ kindIs "invalid" $given | ternary (.Values.gateway.enabled | ternary 1 2) $given | int }}
+{{- end }}
+
 {{- define "quorate.coordinatorPod" -}}
 {{ include "quorate.name" (list . "coordinator") }}-0
 {{- end }}
@@ -99,8 +105,7 @@ QUORATE_S3_PUBLIC: {{ printf "https://%s" (include "quorate.public" .) | quote }
 
 {{/*
 A StatefulSet of one pod, up to the fields of that pod. (list $ COMPONENT VALUES)
-A Deployment would start a second pod on the same folders while a deleted one stops. With Parallel, an upgrade also
-replaces a pod that never got ready.
+A Deployment would start a second pod on the same folders while a deleted one stops.
 */}}
 {{- define "quorate.singlePod" -}}
 {{- $named := initial . -}}
@@ -111,7 +116,7 @@ metadata:
 spec:
   replicas: 1
   serviceName: {{ include "quorate.name" $named }}
-  podManagementPolicy: Parallel
+  {{- include "quorate.replacesUnreadyPod" (list (first .) (include "quorate.name" $named)) | nindent 2 }}
   selector:
     matchLabels:
       {{- include "quorate.selectorLabels" $named | nindent 6 }}
@@ -129,13 +134,14 @@ spec:
 
 {{/*
 The three probes of a container with one check, which is given as YAML text.
-It may take ten minutes to start, because torch may load from a cold disk. It is restarted after five bad minutes.
+It may take ten minutes to start, because torch may load from a cold disk. It is restarted after five bad minutes,
+and then gets no time to finish a task.
 */}}
 {{- define "quorate.probes" -}}
 {{- $check := fromYaml . -}}
 startupProbe: {{ merge (dict "periodSeconds" 2 "timeoutSeconds" 5 "failureThreshold" 300) $check | toJson }}
 readinessProbe: {{ merge (dict "periodSeconds" 10 "timeoutSeconds" 5 "failureThreshold" 3) $check | toJson }}
-livenessProbe: {{ merge (dict "periodSeconds" 30 "timeoutSeconds" 10 "failureThreshold" 10) $check | toJson }}
+livenessProbe: {{ merge (dict "periodSeconds" 30 "timeoutSeconds" 10 "failureThreshold" 10 "terminationGracePeriodSeconds" 30) $check | toJson }}
 {{- end }}
 
 {{/* The affinity of a pod that must be on the node of a component. (list $ COMPONENT) */}}
@@ -162,4 +168,16 @@ Kubernetes would wait ever longer before it starts them again. (list $ IMAGE)
     - |
       until timeout 2 bash -c ': </dev/tcp/{{ include "quorate.name" (list $root "redis") }}/6379'; do sleep 1; done
   resources: {{ toJson $root.Values.gateway.resources }}
+{{- end }}
+
+{{/* The services of _services.yaml, which Compose extends. It takes the root context. */}}
+{{- define "quorate.composeServices" -}}
+{{ (include (print .Template.BasePath "/shared/_services.yaml") . | fromYaml).services | toYaml }}
+{{- end }}
+
+{{/* The `exec` of a probe, with the health check of one of these services. (list $ SERVICE) */}}
+{{- define "quorate.healthCheck" -}}
+{{- $service := get (include "quorate.composeServices" (first .) | fromYaml) (last .) -}}
+exec:
+  command: [sh, -c, {{ last $service.healthcheck.test | toJson }}]
 {{- end }}

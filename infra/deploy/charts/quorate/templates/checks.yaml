@@ -1,4 +1,5 @@
 {{- /* Refuses values that are wrong only together. values.schema.json checks each by itself. */ -}}
+{{- include "quorate.checkEnabled" . }}
 {{- with .Values }}
 {{- if and .redis.url (not .redis.existingSecret) }}
 {{- fail "redis.url needs redis.existingSecret: a Secret with your server's password in the key `password`" }}
@@ -24,9 +25,6 @@
 {{- end }}
 {{- if and .gateway.service.nodePort (eq .gateway.service.type "ClusterIP") }}
 {{- fail "gateway.service.nodePort needs gateway.service.type NodePort or LoadBalancer" }}
-{{- end }}
-{{- if or .workers.keda.enabled .workers.gpus .workers.images.existingClaim }}
-{{- fail "with gateway.enabled, sites do the work and there is no pool: leave out the values of `workers`" }}
 {{- end }}
 {{- else if or .gateway.public .gateway.tlsSecret }}
 {{- fail "gateway.public and gateway.tlsSecret need gateway.enabled=true" }}

@@ -29,7 +29,7 @@
         - name: service
           {{- $container | nindent 10 }}
           command: [tini, --, quorate, service, --max-runs, {{ int $values.maxRuns | quote }}]
-          {{- $own := list (include "quorate.loopEnv" .) "QUORATE_SERVICE_METRICS: 0.0.0.0:9464" | join "\n" }}
+          {{- $own := list (include "quorate.loopEnv" .) "QUORATE_SERVICE_METRICS: '[::]:9464'" | join "\n" }}
           env:
             {{- include "quorate.env" (list . $own list) | nindent 12 }}
           ports: [{name: metrics, containerPort: 9464}]
@@ -79,7 +79,7 @@
             - quorate
             - gateway
             - {{ printf "--public=%s" (include "quorate.public" .) | quote }}
-            - --listen=0.0.0.0:8443
+            - "--listen=[::]:8443"
             {{- if $gateway.tlsSecret }}
             - --certificate=/secrets/tls/tls.crt
             - --key=/secrets/tls/tls.key
@@ -137,7 +137,7 @@ spec:
 {{ include "quorate.claim" (list . "coordinator" $values.persistence) }}
 
 {{- define "quorate.flowerEnv" -}}
-FLOWER_ADDRESS: 0.0.0.0
+FLOWER_ADDRESS: "::" {{/* both IPv4 and IPv6 */}}
 FLOWER_PERSISTENT: "true"
 FLOWER_DB: /flower/flower
 FLOWER_STATE_SAVE_INTERVAL: "10000" {{/* ms */}}

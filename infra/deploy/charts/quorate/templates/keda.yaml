@@ -16,10 +16,10 @@ spec:
   pollingInterval: 10
   cooldownPeriod: {{ int $values.cooldownSeconds }}
   advanced:
-    # A task leaves the queue when a worker takes it. Counting only the queue would stop workers in the middle of a task.
+    # The formula gives the number of workers. Each runs one task at a time, so every running task keeps one.
     scalingModifiers:
-      formula: waiting + running
-      target: {{ int $values.tasksPerWorker | quote }}
+      formula: running + waiting / {{ int $values.tasksPerWorker }}
+      target: "1"
       metricType: AverageValue
     horizontalPodAutoscalerConfig:
       behavior:
@@ -36,7 +36,7 @@ spec:
         username: {{ . | quote }}
         {{- end }}
         listName: {{ $key }}
-        listLength: {{ int $values.tasksPerWorker | quote }}
+        listLength: "1" # the formula's target replaces it
       authenticationRef:
         name: {{ include "quorate.name" $named }}
     {{- end }}

@@ -1,24 +1,27 @@
 {{- if .Values.networkPolicy.enabled }}
 {{- $values := .Values.networkPolicy }}
-{{- $own := list }}
+{{- $peers := dict }}
 {{- range list "coordinator" "worker" "test" }}
 {{- $labels := include "quorate.selectorLabels" (list $ .) | fromYaml }}
-{{- $own = append $own (dict "podSelector" (dict "matchLabels" $labels)) }}
+{{- $_ := set $peers . (dict "podSelector" (dict "matchLabels" $labels)) }}
+{{- end }}
+{{- /* The pods that use Redis and the store. With the gateway, `helm test` asks only that. */}}
+{{- $own := list $peers.coordinator $peers.worker }}
+{{- if not .Values.gateway.enabled }}
+{{- $own = append $own $peers.test }}
 {{- end }}
 
 {{- /* The rules of each component: its ports, and who may reach them. */}}
-{{- $rules := dict "coordinator" list }}
+{{- $rules := dict "coordinator" list "worker" list }}
 {{- with $values.monitoringFrom }}
 {{- $_ := set $rules "coordinator" (list (dict "from" . "ports" (list (dict "port" 5555) (dict "port" 9464)))) }}
 {{- end }}
 {{- if .Values.gateway.enabled }}
 {{- $sites := dict "ports" (list (dict "port" 8443)) }}
 {{- with $values.gatewayFrom }}
-{{- $_ := set $sites "from" (concat . $own) }}
+{{- $_ := set $sites "from" (append . $peers.test) }}
 {{- end }}
 {{- $_ := set $rules "coordinator" (append $rules.coordinator $sites) }}
-{{- else }}
-{{- $_ := set $rules "worker" list }}
 {{- end }}
 {{- if not .Values.redis.url }}
 {{- $readers := $own }}

@@ -1,21 +1,16 @@
-{{- if not .Values.gateway.enabled }}
-{{- $values := deepCopy .Values.workers }}
+{{- $values := .Values.workers }}
 {{- $named := list . "worker" }}
 {{- $image := merge (dict) $values.image .Values.image }}
 
 {{- /* The volume of each read-only claim. A pod that names one claim in two volumes may never start. */}}
 {{- $readOnly := omit (dict $values.weights.existingClaim "weights" $values.images.existingClaim "images") "" }}
-
-{{- if $values.gpus }}
-{{- $_ := set $values "resources" (merge (dict "limits" (dict "nvidia.com/gpu" (int $values.gpus))) $values.resources) }}
-{{- end }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   {{- include "quorate.metadata" $named | nindent 2 }}
 spec:
   {{- if not $values.keda.enabled }}
-  replicas: {{ int $values.replicas }}
+  replicas: {{ include "quorate.workerCount" . }}
   {{- end }}
   # A new worker may need the GPU of the one that it replaces.
   strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 0, maxUnavailable: 50%}}
@@ -31,6 +26,7 @@ spec:
     spec:
       {{- include "quorate.pod" (list . $values) | nindent 6 }}
       shareProcessNamespace: true # as `init: true` in Compose
+      terminationGracePeriodSeconds: {{ include "quorate.gracePeriod" $values }}
       {{- if not .Values.redis.url }}
       initContainers:
         {{- include "quorate.awaitValkey" (list . $image) | nindent 8 }}
@@ -43,7 +39,7 @@ spec:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             {{- include "quorate.env" (list . (include "quorate.workerEnv" .) $values.extraEnv) | nindent 12 }}
           {{- include "quorate.probes" (include "quorate.healthCheck" $named) | nindent 10 }}
-          resources: {{ toJson $values.resources }}
+          resources: {{ include "quorate.resourcesWithGpus" $values }}
           volumeMounts:
             - {name: cache, mountPath: /cache}
             - {name: tmp, mountPath: /tmp}
@@ -79,7 +75,6 @@ spec:
         {{- with $values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-{{- end }}
 
 {{- define "quorate.workerEnv" -}}
 {{ include "quorate.brokerEnv" . }}
@@ -87,6 +82,7 @@ QUORATE_COMMANDS: {{ include "quorate.workerCommands" . | quote }}
 QUORATE_WORKER_KEY_FILE: /secrets/pool/key
 QUORATE_HEARTBEAT: /tmp/heartbeat
 QUORATE_WEIGHTS: /weights
+{{ include "quorate.deviceEnv" .Values.workers }}
 {{- if .Values.caSecret }}
 QUORATE_CA_FILE: /secrets/ca/ca.crt
 {{- end }}

@@ -1,9 +1,9 @@
 {{- /*
-With a pool, this pod submits the demo to the service. It needs the service's folder, so it runs on the same node.
-With the gateway there is no pool. It then asks the gateway for its health, and plays the demo's owners itself.
+Without the gateway, this pod submits the demo to the service. It needs the service's folder, so it runs on its node.
+With the gateway, the pool may be empty. The pod then asks the gateway for its health, and plays the demo's owners itself.
 That question holds no secret, and the certificate may have another name than the Service, so it is not verified.
 */ -}}
-{{- $hasPool := not .Values.gateway.enabled }}
+{{- $submits := not .Values.gateway.enabled }}
 {{- $coordinator := .Values.coordinator }}
 {{- $place := pick $coordinator "tolerations" }}
 {{- $_ := set $place "affinity" (include "quorate.onNodeOf" (list . "coordinator") | fromYaml) }}
@@ -26,7 +26,7 @@ spec:
         - -ec
         - |
           run=helm-test-$$(date -u +%Y%m%d-%H%M%S)
-          {{- if $hasPool }}
+          {{- if $submits }}
           quorate submit demo --name "$$run"
           quorate watch "$$run"
           {{- else }}
@@ -38,12 +38,12 @@ spec:
           {{- end }}
           quorate audit "$$run"
       env:
-        {{- include "quorate.env" (list . ($hasPool | ternary (include "quorate.loopEnv" .) "{}") list) | nindent 8 }}
+        {{- include "quorate.env" (list . ($submits | ternary (include "quorate.loopEnv" .) "{}") list) | nindent 8 }}
       resources: {{ toJson $coordinator.resources }}
       volumeMounts:
         - {name: tmp, mountPath: /tmp, subPath: tmp}
         - {name: tmp, mountPath: /cache, subPath: cache}
-        {{- if $hasPool }}
+        {{- if $submits }}
         - {name: data, mountPath: /app, subPath: app}
         - {name: data, mountPath: /keys, subPath: keys, readOnly: true}
         - {name: redis-secret, mountPath: /secrets/redis, readOnly: true}
@@ -54,7 +54,7 @@ spec:
         {{- end }}
   volumes:
     - {name: tmp, emptyDir: {}}
-    {{- if $hasPool }}
+    {{- if $submits }}
     - name: data
       persistentVolumeClaim: {claimName: {{ include "quorate.claimName" (list . "coordinator" $coordinator.persistence) }}}
     {{- include "quorate.secretVolumes" (list . "redis" "s3") | trim | nindent 4 }}

@@ -1,11 +1,11 @@
 {{/*
-What both charts share. The chart quorate-site links to this folder.
+What both charts share. Each has a copy of this file, because some clones have no symbolic links. Change both.
 A template that takes a list has the root context first.
 */}}
 
 {{/*
-The start of every name. It has at most 40 characters, because a StatefulSet's name may have 52. A release name that is
-too long, or that no Service could have, is shortened and gets a hash, so that two releases never share a name.
+The start of every name. It has at most 40 characters, because a StatefulSet's name may have 52. A name that is too long,
+or that no Service could have, is mended and gets a hash, so that two releases or aliases never share a name.
 */}}
 {{- define "quorate.fullname" -}}
 {{- $whole := contains .Chart.Name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name .Chart.Name) -}}
@@ -13,7 +13,7 @@ too long, or that no Service could have, is shortened and gets a hash, so that t
 {{- if regexMatch "^[a-z][a-z0-9-]{0,39}$" $whole -}}
 {{- $whole -}}
 {{- else -}}
-{{- $plain := regexReplaceAll "^([0-9])" ($whole | replace "." "-") "q${1}" -}}
+{{- $plain := regexReplaceAll "^([0-9])" (regexReplaceAll "[._]" (lower $whole) "-") "q${1}" -}}
 {{- printf "%s-%s" ($plain | trunc 33 | trimAll "-") ($whole | sha256sum | trunc 6) -}}
 {{- end -}}
 {{- end }}
@@ -89,15 +89,24 @@ topologySpreadConstraints, priorityClassName and runtimeClassName.
 
 Service links would set variables such as QUORATE_PORT. OnRootMismatch keeps Kubernetes from opening every private key
 to the group at each start.
+
+With SELinux, a pod without a level gets a random one, and locks the other pods out of a claim that they share. So each
+namespace has one level. OpenShift gives it one by itself, and refuses any other.
 */}}
 {{- define "quorate.pod" -}}
 {{- $values := (first .).Values -}}
 {{- $security := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" -}}
 {{- $_ := set $security "seccompProfile" (dict "type" "RuntimeDefault") -}}
+{{- $security = merge $security (deepCopy $values.podSecurityContext) -}}
+{{- if and $security.runAsUser (not ((first .).Capabilities.APIVersions.Has "security.openshift.io/v1")) -}}
+{{- $hash := (first .).Release.Namespace | sha256sum | trunc 5 | print "0x" | int -}}
+{{- $level := printf "s0:c%d,c%d" (mod $hash 512) (mod (div $hash 512) 512 | add 512) -}}
+{{- $security = merge $security (dict "seLinuxOptions" (dict "level" $level)) -}}
+{{- end -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext:
-  {{- merge $security $values.podSecurityContext | toYaml | nindent 2 }}
+  {{- toYaml $security | nindent 2 }}
 {{- with $values.imagePullSecrets }}
 imagePullSecrets:
   {{- toYaml . | nindent 2 }}
@@ -107,6 +116,47 @@ imagePullSecrets:
 {{ dict $key . | toYaml }}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/*
+The fields with which an upgrade of a StatefulSet also replaces a pod that is not ready. (list $ NAME)
+
+Kubernetes 1.35.0 to 1.35.3 count that pod against maxUnavailable, and so do earlier ones with the feature gate
+MaxUnavailableStatefulSet. Other clusters drop this field, which Argo CD would show as a difference for ever.
+*/}}
+{{- define "quorate.replacesUnreadyPod" -}}
+{{- $root := first . -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" $root.Release.Namespace (last .) -}}
+{{- $hasGate := dig "spec" "updateStrategy" "rollingUpdate" "maxUnavailable" 0 $installed -}}
+podManagementPolicy: Parallel
+{{- if or $hasGate (semverCompare ">=1.35.0-0 <1.35.4-0" $root.Capabilities.KubeVersion.Version) }}
+updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 2}}
+{{- end }}
+{{- end }}
+
+{{/* The resources of a worker or a site. It takes values with `resources` and `gpus`. */}}
+{{- define "quorate.resourcesWithGpus" -}}
+{{- $gpus := .gpus | empty | ternary dict (dict "limits" (dict "nvidia.com/gpu" (int .gpus))) -}}
+{{ merge $gpus .resources | toJson }}
+{{- end }}
+
+{{/* The variable with which it stops if it has a GPU and cannot use it, for the same values. */}}
+{{- define "quorate.deviceEnv" -}}
+{{- if dig "limits" "nvidia.com/gpu" 0 (include "quorate.resourcesWithGpus" . | fromJson) | int -}}
+QUORATE_DEVICE: cuda
+{{- end -}}
+{{- end }}
+
+{{/* Its seconds to finish a task, for the same values. A task may take ten times `rounds.deadline_s`. */}}
+{{- define "quorate.gracePeriod" -}}
+{{ .terminationGracePeriodSeconds | default 630 | int }}
+{{- end }}
+
+{{/* Refuses `enabled: false`, because Helm renders no chart that a condition has switched off. */}}
+{{- define "quorate.checkEnabled" -}}
+{{- if eq (toString .Values.enabled) "false" -}}
+{{- fail (printf "`enabled: false` works only in a parent chart whose dependency has `condition: %s.enabled`" .Chart.Name) -}}
+{{- end -}}
 {{- end }}
 
 {{/*
@@ -140,16 +190,4 @@ spec:
 {{- define "quorate.kept" -}}
 helm.sh/resource-policy: keep
 argocd.argoproj.io/sync-options: Delete=false,Prune=false
-{{- end }}
-
-{{/* The services of _services.yaml, which Compose extends. It takes the root context. */}}
-{{- define "quorate.composeServices" -}}
-{{ (include (print .Template.BasePath "/shared/_services.yaml") . | fromYaml).services | toYaml }}
-{{- end }}
-
-{{/* The `exec` of a probe, with the health check of one of these services. (list $ SERVICE) */}}
-{{- define "quorate.healthCheck" -}}
-{{- $service := get (include "quorate.composeServices" (first .) | fromYaml) (last .) -}}
-exec:
-  command: [sh, -c, {{ last $service.healthcheck.test | toJson }}]
 {{- end }}
