@@ -59,7 +59,7 @@ services:
     depends_on: # not on `invite`, or a new owner would make Compose replace all sites
       gateway: {condition: service_healthy}
       relay: {condition: service_started}
-    stop_grace_period: 630s # to finish its task
+    stop_grace_period: 10m30s # it finishes its task, which has ten minutes by default
     healthcheck:
       test: [CMD-SHELL, "find /tmp/heartbeat -newermt '-30 seconds' | grep -q ."]
       interval: 3s

@@ -36,7 +36,7 @@ VALUES = {
         "images": {"existingClaim": "images", "path": "labels.csv"},
         "policy": {"masks": True},
         "podSecurityContext": {"supplementalGroups": [ARCHIVIST]},
-        "networkPolicy": {"enabled": True},
+        "terminationGracePeriodSeconds": 10,  # HOLD_AFTER_TWO_UPDATES lets it finish no task
     },
 }
 HOLD_AFTER_TWO_UPDATES = f"""
@@ -95,7 +95,7 @@ def log(namespace: Namespace, name: str = SITE) -> str:
 def await_rollout(*namespaces: Namespace) -> None:
     """Wait until all pods have the newest template, and are ready."""
     for namespace in namespaces:
-        namespace.kubectl("rollout", "status", "statefulset", "--timeout=14m")
+        namespace.kubectl("rollout", "status", "statefulset,deployment", "--timeout=14m")
 
 
 def restart(namespace: Namespace, *options: str) -> None:
@@ -165,7 +165,7 @@ def upgraded_run(federation: Federation) -> int:
     old_pods = pod_ids(everybody)
     upgrade_all(federation)
     await_rollout(*everybody)
-    assert pod_ids(everybody).isdisjoint(old_pods)
+    eventually(lambda: pod_ids(everybody).isdisjoint(old_pods), "every old pod has ended")
     federation.quorate("watch", "joint")
     return sent
 
@@ -173,7 +173,7 @@ def upgraded_run(federation: Federation) -> int:
 def upgrade_all(federation: Federation) -> None:
     changed = {"podAnnotations": {"upgraded": "yes"}}
     for namespace, release, values in (
-        (federation.coordinator, "quorate", dict.fromkeys(("coordinator", "redis", "s3"), changed)),
+        (federation.coordinator, "quorate", dict.fromkeys(("coordinator", "workers", "redis", "s3"), changed)),
         (federation.keys, "quorate-site", changed),
     ):
         upgrade = ("upgrade", release, str(CHARTS / release), "--reuse-values", "--values", "-")

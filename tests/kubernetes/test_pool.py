@@ -26,7 +26,7 @@ PATIENT = "--timeout=14m"
 ASK_FLOWER = """
 import base64, http.client, sys
 for password in (sys.stdin.read().strip(), "wrong"):
-    flower = http.client.HTTPConnection("quorate-coordinator", 5555)
+    flower = http.client.HTTPConnection("127.0.0.1", 5555)
     login = base64.b64encode(f"ops:{password}".encode()).decode()
     flower.request("GET", "/federation", headers={"Authorization": f"Basic {login}"})
     print(flower.getresponse().status)
@@ -72,6 +72,11 @@ class Pool:
         """Return how many the cluster offers. One of kind has none, and a pod that asks for one would never start."""
         return sum(int(node["status"]["allocatable"].get(GPU, 0)) for node in self.namespace.get("nodes"))
 
+    def has_cuda(self) -> bool:
+        """Whether the image has torch's CUDA build."""
+        build = self.namespace.execute(COORDINATOR, "python", "-c", "import torch; print(torch.version.cuda or '')")
+        return bool(build.strip())
+
     def kept(self) -> dict[str, Any]:
         """Return the identity and the content of the release's claims and Secrets."""
         objects = self.namespace.get("pvc,secrets", RELEASE)
@@ -94,8 +99,9 @@ def test_helm_test_has_run_the_demo_on_the_pool(pool: Pool) -> None:
 
 
 def test_the_printed_password_opens_the_live_page(pool: Pool) -> None:
+    """`kubectl port-forward` also connects from inside the pod, where no NetworkPolicy applies."""
     printing, _ = guide.block(having="port-forward").splitlines()
-    answers = pool.namespace.execute("deploy/quorate-worker", "python", "-c", ASK_FLOWER, stdin=pool.type(printing))
+    answers = pool.namespace.execute(COORDINATOR, "python", "-c", ASK_FLOWER, stdin=pool.type(printing))
     assert answers.split() == ["200", "401"]
 
 
@@ -124,13 +130,30 @@ def test_the_demo_survives_a_lost_worker_a_new_one_and_a_lost_coordinator(pool: 
     assert all('"event": "task done"' in namespace.kubectl("logs", worker) for worker in workers)
 
 
+def test_a_worker_that_cannot_use_its_gpu_stops_and_says_why(pool: Pool) -> None:
+    if not pool.gpus() or pool.has_cuda():
+        pytest.skip("it needs a cluster with a GPU, and an image without CUDA")
+    upgrade = "helm upgrade quorate infra/deploy/charts/quorate --reuse-values --set workers.gpus="
+    pool.type(f"{upgrade}1")
+
+    def ends() -> list[dict[str, Any]]:
+        found = [
+            one for pod in pool.namespace.get("pods", WORKERS) for one in pod["status"].get("containerStatuses", [])
+        ]
+        return [one["lastState"]["terminated"] for one in found if one["restartCount"]]
+
+    end, *_ = eventually(ends, "a worker has stopped")
+    assert end["exitCode"] == 2 and "GPU" in end["message"]
+    pool.type(f"{upgrade}0 --wait")
+
+
 def test_workers_with_gpus_and_claims_train_on_images_that_stay_as_they_are(pool: Pool) -> None:
     namespace = pool.namespace
     namespace.kubectl("wait", "pod/fill", "--for=jsonpath={.status.phase}=Succeeded", PATIENT)
     empty_claim(namespace, "cache")
     (pool.folder / "pool.yaml").write_text(guide.block(having="tolerations"))
     upgrade = guide.block(having="quorate init /data").replace("init /data", "init /data --backbone tiny")
-    has_gpus = pool.gpus() >= 2
+    has_gpus = pool.gpus() >= 2 and pool.has_cuda()
     pool.type(upgrade, *([] if has_gpus else ["--set=workers.gpus=0"]))
     workers = pool.await_workers(2)
     pool.type(guide.block(having="submit /dev/stdin --name"))

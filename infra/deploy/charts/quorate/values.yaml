@@ -61,7 +61,7 @@ gateway:
     nodePort: null # NodePort needs it
     annotations: {}
     loadBalancerSourceRanges: []
-    # The gateway allows 500 connections per address, so it should see those of the sites.
+    # The gateway allows 1,000 connections per address, so it should see those of the sites.
     externalTrafficPolicy: Local
   resources: # for the gateway, the relay and the init containers, each
     requests: {cpu: 20m, memory: 128Mi}
