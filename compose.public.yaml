@@ -27,6 +27,7 @@ services:
     command: [quorate, service]
     environment:
       QUORATE_S3_PUBLIC: https://${PUBLIC_ADDRESS:-${PUBLIC}}
+      QUORATE_S3_POOL: http://minio:9000
       QUORATE_METRICS: "" # several runs cannot share one port
       QUORATE_SERVICE_METRICS: "0.0.0.0:9464" # for the profile `metrics`; not published
       QUORATE_COMMANDS: &commands |
@@ -43,10 +44,14 @@ services:
   flower:
     environment: {QUORATE_COMMANDS: *commands}
 
-  # Sites do the work, on their own images, and `orchestrator` is the service.
-  worker: &unused
+  # Sites train on their own images. The pool only distils, for methods with public images.
+  worker:
+    deploy:
+      replicas: 1
+
+  # `orchestrator` is the service.
+  init: &unused
     deploy:
       replicas: 0
-  init: *unused
   service: *unused
   results: *unused

@@ -371,7 +371,7 @@ class RefusedEvent(Problem):
 
 
 class PostponedEvent(Problem):
-    """A site cannot do a task yet, and is asked again."""
+    """A worker cannot do a task yet, and it is sent again. The pool has no `site`."""
 
 
 class InvitedEvent(Facts):

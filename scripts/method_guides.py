@@ -4,8 +4,8 @@ PUBLIC_IMAGES = """\
 This method needs public images, which belong to no owner but are like theirs. Add `--public FOLDER` to
 `quorate init --method`, or name a data set in the key `public`. The folder needs no labels, and may have subfolders.
 
-Only the pool's workers read them. With real sites, start the coordinator with `quorate up --workers 1`; a coordinator
-in Compose has no pool. A run fails at its end if every distillation has failed."""
+Only the pool's workers read them. A coordinator with a gateway has one. In Compose, put the images under
+`experiments/`, and with Helm into `workers.images`. A run fails at its end if every distillation has failed."""
 
 DIFFERENT_ADAPTERS = """\
 In this experiment, four owners train different adapters, one of them on another backbone. Save it as `different.yaml`:

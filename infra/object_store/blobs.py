@@ -105,6 +105,11 @@ def key_warning(store: BlobStore, task_s: float) -> str:
     return str(store.key_warning(task_s)) if hasattr(store, "key_warning") else ""
 
 
+def as_seen_by_pool(store: BlobStore) -> BlobStore:
+    """As `S3Blobs.as_seen_by_pool`. Other stores have one address."""
+    return store.as_seen_by_pool() if hasattr(store, "as_seen_by_pool") else store
+
+
 def verified(ref: BlobRef, data: bytes) -> bytes:
     """The bytes, if size and hash match the reference. Raises BlobCorrupt."""
     if len(data) != ref.size or not (_known.confirm(ref.sha256, data) or digest(data) == ref.sha256):

@@ -12,6 +12,7 @@ import io
 import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from copy import copy
 from datetime import UTC, datetime
 from functools import partial
 from itertools import islice
@@ -67,9 +68,9 @@ class S3Blobs:
 
     def __init__(
         self, url: str, *, access_key: str = "", secret_key: str = "", region: str = "", public: str = "",
-        notify: Notify = ignore, keys: KeySource | None = None,
+        notify: Notify = ignore, keys: KeySource | None = None, pool: str = "",
     ) -> None:  # fmt: skip
-        """url: the address of the bucket; public: the endpoint that workers see, if it differs.
+        """url: the address of the bucket. public: the endpoint that workers see, and pool: that the pool sees.
 
         keys: in place of the two fixed ones. Creates the bucket if it does not exist. Waits for a server that is
         starting. notify: called then, and if a clock is wrong. Raises BlobError, and SettingsError if the credentials,
@@ -83,6 +84,9 @@ class S3Blobs:
         self._public = self._own
         if public:
             self._public = locate(_normal(public), self._own.region, bucket=self.bucket, variable="QUORATE_S3_PUBLIC")
+        self._pool = self._public
+        if pool:
+            self._pool = locate(_normal(pool), self._own.region, bucket=self.bucket, variable="QUORATE_S3_POOL")
         self._client = self._sdk(presigned.pool(redirects=False))
         if difference := self._clock.difference():
             notify(f"{difference}: correct the wrong one, which is usually this machine's")
@@ -115,6 +119,12 @@ class S3Blobs:
         if self._left_s(self._keys.get()) <= 0 and self._left_s(self._keys.renew()) <= 0:
             raise self._keys_refused("ExpiredToken")
         return self._grant(self._public, key, method, ttl_s, _WRITE_ONCE if method == "PUT" else {})
+
+    def as_seen_by_pool(self) -> "S3Blobs":
+        """The same store, whose grants are for the pool's endpoint."""
+        seen = copy(self)
+        seen._public = self._pool
+        return seen
 
     def key_warning(self, task_s: float) -> str:
         """Why the keys may not last for a run whose tasks take up to so many seconds; empty if nothing says so."""

@@ -298,7 +298,8 @@ class ProgressDisplay(LiveDisplay):
                 named = "" if owners == [facts.site] else f": {self._names(owners)}"
                 self._tell(f"{version} {facts.site} joined{named}")
             case events.RefusedEvent(site=site, reason=reason) | events.PostponedEvent(site=site, reason=reason):
-                line = f"{site} {'does not take part' if event.event == 'refused' else 'is not ready'}: {reason}"
+                status = "does not take part" if event.event == "refused" else "is not ready"
+                line = f"{site or 'the pool'} {status}: {reason}"
                 self._print_once("site", line, f"{version} {line}")
                 self.excuses[site] = reason
                 self.explained.add(reason)  # the updates that are lost with it need no line

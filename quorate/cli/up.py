@@ -101,9 +101,10 @@ class Stack:
         return {child.name: message for child in self.children if (message := child.ended())}
 
     def can_work(self) -> bool:
-        """Whether all servers run, and at least one worker."""
+        """Whether all servers run, and at least one worker. Sites behind a gateway go on without the pool."""
         workers = {child.name for child in self.children if child.name.startswith("worker")}
-        return not set(self.ended()) - workers and workers != set(self.ended())
+        has_gateway = any(child.name == "gateway" for child in self.children)
+        return not set(self.ended()) - workers and (has_gateway or workers != set(self.ended()))
 
     def stop(self) -> None:
         """Stop the workers, all at once, and then the servers that they need. SIGTERM would wait for long tasks."""
@@ -118,7 +119,7 @@ class Stack:
 
 
 @click.command(epilog=_EPILOG)
-@click.option("--workers", type=click.IntRange(0, 64), help="Workers for simulations: 2, 1 with GPUs, 0 with --public.")
+@click.option("--workers", type=click.IntRange(0, 64), help="Workers of the pool: 2, or 1 with GPUs or --public.")
 @click.option(
     "--site", "sites", type=SiteName(), multiple=True, metavar="NAME", help="Let this site join from its own machine."
 )
@@ -133,8 +134,8 @@ def up(
 
     With --public, sites join by invitation through one TLS port. The folder keeps that address, the options after it,
     and all secrets. It then starts no key holder, because masks hide nothing from whoever has their key: name one with
-    --key-holder. The exit code is 1 if a server or the last worker ends by itself. On Linux it first stops what a
-    killed `quorate up` has left running in this folder.
+    --key-holder. The exit code is 1 if a server ends by itself, or without --public the last worker. On Linux it first
+    stops what a killed `quorate up` has left running in this folder.
     """
     refuse_windows("the stack")
     out, options = Console(), _remembered(given)
@@ -165,10 +166,8 @@ def up(
 
 
 def _default_workers(federation: Federation | None) -> int:
-    """A worker has a process for each GPU, so a second one would compete for their memory."""
-    if federation and federation.gateway:
-        return 0
-    return 1 if celery_worker.visible_gpus() else 2
+    """A worker has a process for each GPU, so a second one would compete for their memory. For sites it distils."""
+    return 1 if (federation and federation.gateway) or celery_worker.visible_gpus() else 2
 
 
 def _remembered(given: dict[str, str | Path | None]) -> dict[str, str]:
@@ -241,8 +240,6 @@ def _start_gateway(stack: Stack, federation: Federation, s3: S3) -> None:
 def _worker_settings(redis: Redis, access: SiteAccess, federation: Federation | None) -> dict[str, str]:
     url = access.redis_url if federation else redis.url
     env = {"QUORATE_STATE": url, "QUORATE_BUS": url, "QUORATE_CACHE": str(read().cache.absolute())}
-    if federation and federation.gateway:
-        env["QUORATE_CA_FILE"] = str(federation.gateway.folder.absolute() / "ca.pem")
     key = str(federation.keys.file_of(POOL).absolute()) if federation else ""
     # Empty values replace those that a shell may have from an earlier stack.
     env |= {f"QUORATE_S3_{name}{end}": "" for name in ("SESSION_TOKEN", "CREDENTIALS") for end in ("", "_FILE")}
@@ -252,6 +249,7 @@ def _worker_settings(redis: Redis, access: SiteAccess, federation: Federation | 
 def _loop_settings(s3: S3, key_holder: str, federation: Federation | None) -> dict[str, str]:
     return {
         "QUORATE_BLOBS": s3.url,
+        "QUORATE_S3_POOL": s3.url if federation and federation.gateway else "",
         "QUORATE_S3_ACCESS_KEY": s3.access_key,
         "QUORATE_S3_SECRET_KEY": s3.secret_key,
         "QUORATE_KEY_HOLDER": key_holder,

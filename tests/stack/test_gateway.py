@@ -62,6 +62,15 @@ method: {name: fedclip}
 secure_aggregation: true
 rounds: {versions: 2, in_flight: 2, quorum: 2, floor: 2}
 """
+DISTILLED = """
+name: {method}
+sites: [north, west]
+model: tiny
+method: {method}
+public: {{name: folder, params: {{root: spare-{method}}}}}
+rounds: {{versions: 1, quorum: 2}}
+evaluate: {{every: 0}}
+"""
 ENDLESS = """
 name: endless
 sites: [north, south]
@@ -78,7 +87,7 @@ def coordinator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Coordinato
     needs_haproxy()
     found = Coordinator(tmp_path_factory.mktemp("gateway"), free_port())
     (found.root / "coordinator").mkdir()
-    public = ("--public", f"127.0.0.1:{found.port}", "--listen", "127.0.0.1", "--workers", "0")
+    public = ("--public", f"127.0.0.1:{found.port}", "--listen", "127.0.0.1")
     with up(found.root / "coordinator", *public, "--site", "north", "--key-holder", "keys"):
         try:
             found.hand_over("north.invitation", "north")
@@ -300,6 +309,20 @@ def test_a_site_can_neither_read_nor_forge_the_events_of_another(after_a_run: Co
     eventually(lambda: f"absent:{victim}" in tasks(), "Flower has the forged event, under the name of its sender")
     assert tasks()[victim]["state"] == "SUCCESS" and tasks()[f"absent:{victim}"]["worker"] == "absent@x"
     assert "<" not in json.dumps(tasks()["absent:_b_"])
+
+
+@pytest.mark.parametrize("method", ["perada", "feddf"])
+def test_the_pool_of_a_public_coordinator_distils_and_no_site_does(after_a_run: Coordinator, method: str) -> None:
+    """The worker does not trust the gateway's CA, so it can only have used the store's own address."""
+    folder = after_a_run.root / "coordinator"
+    write_site_images(folder / f"spare-{method}", seed=2)
+    (folder / f"{method}.yaml").write_text(DISTILLED.format(method=method))
+    after_a_run.type(f"quorate submit {method}.yaml")
+    after_a_run.type(f"quorate watch {method}")
+    events = [json.loads(line) for line in (folder / f"runs/{method}/events.jsonl").read_text().splitlines()]
+    refined = [event["facts"]["model"] for event in events if event["event"] == "refined"]
+    merges = [event["facts"] for event in events if event["facts"].get("kind") == "merge"]
+    assert refined and all(refined) and {merge["worker"].partition("@")[0] for merge in merges} == {"pool"}
 
 
 def test_check_knows_which_sites_exist_and_which_are_online(coordinator: Coordinator) -> None:

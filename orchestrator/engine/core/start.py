@@ -264,15 +264,15 @@ def _status(state: RunState, site: str | None, end: float, now: float) -> Status
 
 
 def _task_ends(state: RunState, task: OpenTask, end: float, now: float) -> float:
-    """A site that works has `start_s` from its last advance, but ten times that at most."""
+    """A worker has `start_s` from its last advance, but ten times that at most. The pool is never known to be off."""
     start_s = state.rules.experiment.start_s
     if task.site in state.removed:
         return now
     if state.pause and state.pause.sites:
         return state.pause.until if task.site in state.pause.sites else now
-    if task.site and task.started_at is not None:
+    if task.started_at is not None:
         return max(end, min(state.notes(task).advanced_at + start_s, task.started_at + stretched(start_s)))
-    if start_of(state).outlook.awaits_offline:
+    if start_of(state).outlook.awaits_offline or not task.site:
         return end
     if state.status(task.site).is_offline:
         return now

@@ -6,6 +6,7 @@ clock. The time per update hardly grows with the number of clients, except with 
 
 from __future__ import annotations
 
+from collections import ChainMap
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from enum import Enum, auto
@@ -75,7 +76,7 @@ class TaskNotes:
     advanced_at: float = -inf  # when that has last changed
     failed: frozenset[int] = frozenset()  # the attempts whose workers have said that they failed
     needless: frozenset[int] = frozenset()  # those that were made for a worker that had only stalled
-    renewed: frozenset[int] = frozenset()  # those that were made for expired keys
+    renewed: frozenset[int] = frozenset()  # those that were made for expired keys, or for more time to encode
 
     @property
     def cause(self) -> str | None:
@@ -251,6 +252,13 @@ class RunState:
             return self.sites_that_are("silent", "encoding")
         return self.sites_that_are("silent")
 
+    def pool_gone_at(self) -> float:
+        """Return when the run stops counting on a silent pool.
+
+        It has no claim, so a worker that is being replaced, or is busy with another run, looks like none at all.
+        """
+        return self.signs(None).silent_since + self.spec.unattended_s
+
     def joined_sites(self) -> set[str | None]:
         """Return the sites that have described their data, and take part."""
         return {description.site for description in self.descriptions}
@@ -337,15 +345,14 @@ class RunState:
         return max(due, self.pause.until) if self.pause and task.site in self.pause.sites else due
 
     def time_limit_s(self, task: OpenTask) -> float:
-        """Return the seconds that a started task has. A simulated client is working while its answer is held back."""
-        is_working = task.site or self.spec.task_s or task.task_id in self.held
-        return self.spec.working_s(self.images_of(task)) if is_working else self.spec.deadline_s
+        """Return the seconds that a started task has. A simulated dropout is silent, and so has only a deadline."""
+        return self.spec.deadline_s if self.rules.simulation.drops(task) else self.spec.working_s(self.images_of(task))
 
     def images_of(self, task: OpenTask) -> int:
-        """Return the images of its site, for which a task gets more time."""
-        if self.start or not task.site:
-            return 0
-        return sum(images_in(description) for description in self.descriptions if description.site == task.site)
+        """Return the images for which a task gets more time: those of its site, or of its simulated owners."""
+        descriptions = (description for description in self.descriptions if description.site == task.site)
+        owners = None if task.site else task.clients
+        return 0 if self.start else sum(images_in(description, owners) for description in descriptions)
 
     def admissible_at(self, held: Held) -> float:
         """Return when a manifest may be admitted.
@@ -390,7 +397,8 @@ class RunState:
 ASSUMED_IMAGES = 100_000
 
 
-def images_in(description: Description) -> int:
-    """Return for how many images a site is given time: all that it has, or ASSUMED_IMAGES if it does not tell."""
-    splits = (description.clients | description.held_out).values()
+def images_in(description: Description, owners: Iterable[str] | None = None) -> int:
+    """Return for how many images these owners, or all, are given time: ASSUMED_IMAGES if they do not tell."""
+    known = ChainMap(description.clients, description.held_out)
+    splits = [known[owner] for owner in (known if owners is None else owners) if owner in known]
     return ASSUMED_IMAGES if any(split.uncounted for split in splits) else sum(split.images for split in splits)

@@ -30,6 +30,8 @@ NAMED = 8
 WORKING_S = 5.0
 """A site that has had a task for so long is working. One that waits for its owner says so at once."""
 
+NO_POOL_WORKER = "no worker of the pool is free"
+
 USUAL_WORK = {
     "describe": "reading its data",
     "init": "making version 0",
@@ -199,10 +201,12 @@ def _for_results(state: RunState, now: float, needed_until: float | None) -> Eve
     if pauses.needs_sites(state, sites):
         until = max(until, needed_until or inf)
     idle = _why_idle(state, now)
+    excuses = _excuses(state)
     who = {}  # a site may owe the scores of several versions
     for task in sorted(tasks, key=lambda task: state.activity_of(task) is not None):
         name = f"{'the evaluation' if task.kind == 'evaluate' else 'the merge'} by {task.site or 'the pool'}"
-        who[name] = _doing(name, _in_words(state.activity_of(task)) or idle.get(task.site or ""))
+        excuse = idle.get(task.site or "") or excuses.get(task.task_id)
+        who[name] = _doing(name, _in_words(state.activity_of(task)) or excuse)
     return _waiting(sorted(who.values()), sites, now, state.version, until)
 
 
@@ -219,7 +223,10 @@ def _names(state: RunState, tasks: Iterable[OpenTask], now: float) -> list[str]:
 
 
 def _why_idle(state: RunState, now: float) -> dict[str, str]:
+    """By site. The pool has the empty name."""
     idle = dict.fromkeys(busy_sites(state, now), BUSY) | dict.fromkeys(state.offline_sites(), "offline")
+    if now >= state.signs(None).silent_since + site_status.BUSY_S:
+        idle[""] = NO_POOL_WORKER
     return idle | pauses.known_absences(state)
 
 

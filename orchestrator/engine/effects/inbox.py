@@ -137,7 +137,7 @@ class Inbox:
         """None if the worker says that the task cannot be done at all."""
         if failure.wire != WIRE:  # it was sent before this coordinator was upgraded
             return facts.Setback(task.task_id, Cause.OTHER_PROTOCOL.reason(failure.wire), at)
-        if task.site and failure.pending:
+        if failure.pending:
             return facts.Setback(task.task_id, failure.reason, at, is_pending=True)
         if has_outlived_keys(self.context.runtime.blobs, failure):
             return facts.Setback(task.task_id, Cause.KEYS_RENEWED.reason(), at)
@@ -180,8 +180,7 @@ class Inbox:
         if state.start:
             return now + RENEW_EVERY_S
         moments = [site_status.next_change_at(state, now), state.held.next_due()]
-        if state.rules.sites:
-            moments += [task.asked_at for task in state.unsent() if task.attempt > 1 and task.asked_at > now]
+        moments += [task.asked_at for task in state.unsent() if task.attempt > 1 and task.asked_at > now]
         if not state.rules.is_instant:
             moments.append(now + RENEW_EVERY_S)
         return min(moments)

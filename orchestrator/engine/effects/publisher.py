@@ -9,7 +9,7 @@ last one.
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from quorate.infra.object_store.blobs import BlobStore, key_warning, readable, upload_target
+from quorate.infra.object_store.blobs import BlobStore, as_seen_by_pool, key_warning, readable, upload_target
 from quorate.infra.object_store.presigned import has_token
 from quorate.infra.queues.bus import LARGEST, Bus
 from quorate.orchestrator.engine.core.state import images_in
@@ -75,9 +75,9 @@ class Publisher:
     images_of: Callable[[OpenTask], int] = field(default=lambda _: 0, kw_only=True)
 
     def warn_of_keys(self, journal: Journal, version: int, sites: Iterable[Description] = ()) -> None:
-        """Record a warning if the keys of the store may end before the run, or before the longest task of the sites."""
+        """Record a warning if the keys of the store may end before the run, or before the longest task."""
         images = max(map(images_in, sites), default=None)
-        task_s = 0.0 if images is None else self._deadline_s(images, is_at_site=bool(self.experiment.sites))
+        task_s = 0.0 if images is None else self.experiment.rounds.working_s(images)
         if reason := key_warning(self.blobs, task_s):
             journal.record("warned", self.bus.clock.now(), version, reason=reason)
 
@@ -99,19 +99,19 @@ class Publisher:
         text = message.model_dump_json().encode()
         is_small = len(text) <= LARGEST
         try:
-            self.bus.send(message if is_small else self.reference(message, text, self.images_of(task)), task.site)
+            self.bus.send(message if is_small else self.reference(task, message, text), task.site)
         except BusError:
             return False
         return True
 
-    def reference(self, task: Task, text: bytes, images: int = 0) -> TaskReference:
+    def reference(self, task: OpenTask, message: Task, text: bytes) -> TaskReference:
         """Store the document of a task, and return a reference to it. Raises BlobError."""
         key = keys.task_document(self.run, task.task_id, task.attempt, digest(text))
         blob = put_once(self.blobs, key, text)
         self.documents.add(key)
-        ttl = self._ttl(task.kind, images)
-        facts = task.model_dump(include=set(Header.model_fields))
-        return TaskReference(**facts, label=task.label, document=readable(self.blobs, blob, ttl))
+        document = readable(self._as_seen_by(task), blob, self._ttl(task.kind, self.images_of(task)))
+        facts = message.model_dump(include=set(Header.model_fields))
+        return TaskReference(**facts, label=message.label, document=document)
 
     def find_documents(self) -> None:
         """Find the documents that a loop before this one has stored."""
@@ -131,29 +131,30 @@ class Publisher:
         """
         images = self.images_of(task)
         begun = WEEK_S if is_last and task.site and task.kind == "evaluate" else self._ttl(task.kind, images)
-        deadline_s = self._deadline_s(images, is_at_site=bool(task.site))
+        deadline_s = self.experiment.rounds.working_s(images)
         ttl = begun + deadline_s
+        store = self._as_seen_by(task)
         if task.kind in STARTING:
             deadline_s = self.experiment.start_s
-            ttl = begun + stretched(deadline_s) if task.site else begun
+            ttl = begun + stretched(deadline_s)
         inputs = {"model": model} | task.inputs
         return Task(
             run=self.run, task_id=task.task_id, attempt=task.attempt, kind=task.kind, base=task.base, group=task.group,
-            clients=tuple(self._slot(task, client, ttl) for client in task.clients),
-            setting=readable(self.blobs, setting, begun),
-            inputs={name: readable(self.blobs, blob, ttl) for name, blob in inputs.items() if blob},
-            outputs=self._outputs(task, ttl), seed=self.experiment.seed, stacked=task.stacked, deadline_s=deadline_s,
-            portion=task.portion,
+            clients=tuple(self._slot(store, task, client, ttl) for client in task.clients),
+            setting=readable(store, setting, begun),
+            inputs={name: readable(store, blob, ttl) for name, blob in inputs.items() if blob},
+            outputs=self._outputs(store, task, ttl), seed=self.experiment.seed, stacked=task.stacked,
+            deadline_s=deadline_s, portion=task.portion,
         )  # fmt: skip
 
-    def _slot(self, task: OpenTask, client: str, ttl: float) -> ClientSlot:
+    def _slot(self, store: BlobStore, task: OpenTask, client: str, ttl: float) -> ClientSlot:
         state = None
         private = task.private.get(client)
         if private is not None:
-            state = Ref(blob=private) if private.key.startswith(OWN) else readable(self.blobs, private, ttl)
-        return ClientSlot(client=client, private=state, outputs=self._uploads(task, client, ttl))
+            state = Ref(blob=private) if private.key.startswith(OWN) else readable(store, private, ttl)
+        return ClientSlot(client=client, private=state, outputs=self._uploads(store, task, client, ttl))
 
-    def _uploads(self, task: OpenTask, client: str, ttl: float) -> dict[str, UploadTarget]:
+    def _uploads(self, store: BlobStore, task: OpenTask, client: str, ttl: float) -> dict[str, UploadTarget]:
         kinds = {}
         if task.kind == "train" and not task.stacked:
             kinds = {"update": "updates"} if task.site else {"update": "updates", "private": "private"}
@@ -162,20 +163,19 @@ class Publisher:
         elif client in task.lenders:
             kinds = {_OWN_MODEL: _OWN_MODEL}
         return {
-            name: upload_target(self.blobs, keys.upload(self.run, kind, task.task_id, task.attempt, client), ttl)
+            name: upload_target(store, keys.upload(self.run, kind, task.task_id, task.attempt, client), ttl)
             for name, kind in kinds.items()
         }
 
-    def _outputs(self, task: OpenTask, ttl: float) -> dict[str, UploadTarget]:
+    def _outputs(self, store: BlobStore, task: OpenTask, ttl: float) -> dict[str, UploadTarget]:
         if task.stacked:
             key = keys.upload(self.run, "updates", task.task_id, task.attempt, keys.STACK)
-            return {"updates": upload_target(self.blobs, key, ttl)}
+            return {"updates": upload_target(store, key, ttl)}
         name = OUTPUTS.get(task.kind)
-        return {name: upload_target(self.blobs, keys.start(self.run, task.task_id, task.attempt), ttl)} if name else {}
+        return {name: upload_target(store, keys.start(self.run, task.task_id, task.attempt), ttl)} if name else {}
 
-    def _deadline_s(self, images: int, *, is_at_site: bool) -> float:
-        rounds = self.experiment.rounds
-        return rounds.working_s(images) if is_at_site or rounds.task_s else rounds.deadline_s
+    def _as_seen_by(self, task: OpenTask) -> BlobStore:
+        return self.blobs if task.site else as_seen_by_pool(self.blobs)
 
     def _ttl(self, kind: Kind, images: int) -> float:
         return self.experiment.start_s if kind in STARTING else self.experiment.rounds.queued_s(images)

@@ -61,10 +61,10 @@ class RoundEffects(Effects):
     def load(self, commit: Commit, *, invites_again: bool) -> Iterator[Action]:
         """Load a commit. Raises BlobError."""
         context = self.context
+        context.simulator.start_at(commit.began, {client for site in commit.descriptions for client in site.clients})
         yield from self.versions.load(commit, invites_again=invites_again)
         if self.protected:
             self.protected.require_same_members()
-        context.simulator.start_at(commit.began, {client for site in commit.descriptions for client in site.clients})
         self.publisher.find_documents()
         context.clock.catch_up(commit.at)
         self.publisher.warn_of_keys(context.journal, commit.version, commit.descriptions)

@@ -41,7 +41,6 @@ def change_notes(state: RunState, task: OpenTask, **changes: Any) -> None:
 def hold(state: RunState, held: Held) -> None:
     """Keep an answer until it may be admitted."""
     state.held[held.manifest.task_id] = held
-    change_task(state, held.manifest.task_id)  # its time limit has changed
 
 
 def await_decision(state: RunState, task_id: str, news: Setback | Manifest | TaskFailure) -> None:

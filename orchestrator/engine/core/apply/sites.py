@@ -25,9 +25,7 @@ def hear(state: RunState, heard: facts.Heard) -> None:
         return
     if isinstance(answer, TaskFailure):
         records.change_notes(state, task, failed=state.notes(task).failed | {answer.attempt})
-    if task.site:
-        is_news = state.phase is not Phase.REPLAY
-        change_signs(state, task.site, trouble=_trouble_in(answer), is_heard=is_news)
+    change_signs(state, task.site, trouble=_trouble_in(answer), is_heard=state.phase is not Phase.REPLAY)
 
 
 def _trouble_in(answer: Manifest | TaskFailure) -> Trouble | None:
@@ -39,13 +37,13 @@ def _trouble_in(answer: Manifest | TaskFailure) -> Trouble | None:
 
 
 def note_silence(state: RunState, listened: facts.Listened) -> None:
-    """A site's silence begins when it owes an answer and works on nothing, and ends with any sign of life."""
-    if not state.rules.sites:
+    """A site or the pool is silent from when it owes an answer and works on nothing, until any sign of life."""
+    if state.rules.is_instant and not state.rules.sites:
         return
     now = listened.at
     working = {task.site for task in state.open.values() if task.started_at is not None}
     owing = {task.site for task in state.unanswered() if task.asked_at <= now} - working
-    for site in filter(None, [*state.sites, *sorted(filter(None, owing - state.sites.keys()))]):
+    for site in [*state.sites, *sorted(owing - state.sites.keys(), key=str)]:
         signs = state.signs(site)
         is_active = signs.is_heard or site in working
         silent_since = inf if is_active else signs.silent_since

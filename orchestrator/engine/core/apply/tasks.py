@@ -101,7 +101,7 @@ def send_due(state: RunState, waiting: facts.Waiting) -> None:
     """Send the tasks of a stage, and postponed tasks whose time has come."""
     if state.start:
         state.outbox = tuple(task.task_id for task in state.unsent(waiting.at))
-    elif state.rules.sites:
+    else:
         state.outbox = tuple(task.task_id for task in state.unsent(waiting.at) if task.attempt > 1)
 
 
@@ -188,11 +188,12 @@ def postpone(state: RunState, postponed: Postponed) -> Iterator[JournalEntry]:
         return
     notes = state.notes(task)
     if not notes.excuse:
-        yield entry("postponed", at, state.version, site=task.site, task=task.task_id, **postponed.reason.facts)
+        yield entry("postponed", at, state.version, site=task.site or "", task=task.task_id, **postponed.reason.facts)
     asked_at = at + postponed.delay_s
     change_task(state, task.task_id, attempt=postponed.attempt, asked_at=asked_at, started_at=None, sent=False)
-    spare_attempts = ATTEMPTS if postponed.reason.code == Cause.STILL_ENCODING else notes.spare_attempts - 1
-    change_notes(state, task, excuse=postponed.reason, spare_attempts=spare_attempts)
+    change_notes(state, task, excuse=postponed.reason, spare_attempts=notes.spare_attempts - 1)
+    if postponed.reason.code == Cause.STILL_ENCODING:
+        change_notes(state, task, spare_attempts=ATTEMPTS, renewed=notes.renewed | {postponed.attempt})
 
 
 def expire(state: RunState, expired: Expired) -> Iterator[JournalEntry]:

@@ -1,4 +1,4 @@
-"""What a run does about sites that are offline or new. A simulation has none, so its clients are only retried."""
+"""What a run does about sites that are offline or new, and about a pool without workers."""
 
 from quorate.orchestrator.engine.core import pauses
 from quorate.orchestrator.engine.core.actions import Action, Actions
@@ -12,8 +12,8 @@ from quorate.schemas.run_records import OpenTask
 
 def check(state: RunState, now: float) -> Actions:
     """Declare sites offline or back. Pause if the run needs absent sites; else do without their last scores."""
-    if not state.rules.sites:
-        return _give_up_idle_pool(state, now)
+    if (actions := _give_up_gone_pool(state, now)) or not state.rules.sites:
+        return actions
     if actions := _declare_offline(state, now) or _give_up_removed_sites(state):
         return actions
     return tasks.pause(state, now, {}) or _give_up_gone_sites(state, now)
@@ -46,13 +46,14 @@ def _give_up_gone_sites(state: RunState, now: float) -> Actions:
     return _give_up_scores(state, [task for task in state.unanswered() if task.site in gone], Cause.OFFLINE)
 
 
-def _give_up_idle_pool(state: RunState, now: float) -> Actions:
-    """With `task_s`, a task may wait for hours. But the last scores are given up sooner if the pool is idle."""
-    if not (state.spec.task_s and state.has_last_version()) or state.working_sites(state.open.values(), now):
+def _give_up_gone_pool(state: RunState, now: float) -> Actions:
+    """A task may wait in its queue for hours. Those that hold the run up get one deadline once the pool is gone."""
+    if now < state.pool_gone_at():
         return ()
-    unanswered = state.unanswered()
-    since = max((task.asked_at for task in unanswered), default=now)  # a lost task is asked anew
-    return _give_up_scores(state, unanswered, Cause.NOT_BEGUN) if now >= since + state.spec.unattended_s else ()
+    kinds = ("merge", "evaluate") if state.has_last_version() else ("merge",)
+    waiting = (task for task in state.unanswered() if task.site is None and task.kind in kinds)
+    late = (task for task in waiting if task.started_at is None and now >= task.asked_at + state.spec.deadline_s)
+    return [action for task in late for action in tasks.give_up(state, task, Cause.NOT_BEGUN.reason())]
 
 
 def _give_up_scores(state: RunState, unanswered: list[OpenTask], cause: Cause) -> Actions:

@@ -72,7 +72,7 @@ def _start_keeps_waiting(state: RunState, task: OpenTask, setback: Setback) -> b
 
 
 def postponed(task: OpenTask, version: int, reason: Reason) -> Postponed:
-    """Return the decision to ask a site again after a delay."""
+    """Return the decision to send a task again after a delay."""
     delay_s = min(pauses.DELAY_S * task.attempt, pauses.LONGEST_DELAY_S)
     attempt = task.attempt + 1
     return Postponed(version=version, task_id=task.task_id, attempt=attempt, reason=reason.cut_to(500), delay_s=delay_s)
