@@ -72,15 +72,15 @@ class Pool:
         """Return how many the cluster offers. One of kind has none, and a pod that asks for one would never start."""
         return sum(int(node["status"]["allocatable"].get(GPU, 0)) for node in self.namespace.get("nodes"))
 
-    def has_cuda(self) -> bool:
-        """Whether the image has torch's CUDA build."""
-        build = self.namespace.execute(COORDINATOR, "python", "-c", "import torch; print(torch.version.cuda or '')")
-        return bool(build.strip())
-
     def kept(self) -> dict[str, Any]:
         """Return the identity and the content of the release's claims and Secrets."""
         objects = self.namespace.get("pvc,secrets", RELEASE)
         return {one["metadata"]["uid"]: one.get("data") for one in objects}
+
+
+def variable(name: str, value: str) -> str:
+    """Return the option of Helm that gives the workers this variable."""
+    return f"--set-json=workers.extraEnv={json.dumps([{'name': name, 'value': value}])}"
 
 
 @pytest.fixture(scope="module")
@@ -131,20 +131,19 @@ def test_the_demo_survives_a_lost_worker_a_new_one_and_a_lost_coordinator(pool: 
 
 
 def test_a_worker_that_cannot_use_its_gpu_stops_and_says_why(pool: Pool) -> None:
-    if not pool.gpus() or pool.has_cuda():
-        pytest.skip("it needs a cluster with a GPU, and an image without CUDA")
-    upgrade = "helm upgrade quorate infra/deploy/charts/quorate --reuse-values --set workers.gpus="
-    pool.type(f"{upgrade}1")
+    if not pool.gpus():
+        pytest.skip("it needs a cluster that offers a GPU")
+    upgrade = "helm upgrade quorate infra/deploy/charts/quorate --reuse-values"
+    pool.type(upgrade, "--set=workers.gpus=1", variable("CUDA_VISIBLE_DEVICES", "-1"))
 
     def ends() -> list[dict[str, Any]]:
-        found = [
-            one for pod in pool.namespace.get("pods", WORKERS) for one in pod["status"].get("containerStatuses", [])
-        ]
-        return [one["lastState"]["terminated"] for one in found if one["restartCount"]]
+        workers = pool.namespace.get("pods", WORKERS)
+        found = [one for pod in workers for one in pod["status"].get("containerStatuses", [])]
+        return [one["lastState"]["terminated"] for one in found if "terminated" in one["lastState"]]
 
     end, *_ = eventually(ends, "a worker has stopped")
     assert end["exitCode"] == 2 and "GPU" in end["message"]
-    pool.type(f"{upgrade}0 --wait")
+    pool.type(upgrade, "--set=workers.gpus=0", "--set-json=workers.extraEnv=[]")
 
 
 def test_workers_with_gpus_and_claims_train_on_images_that_stay_as_they_are(pool: Pool) -> None:
@@ -153,8 +152,10 @@ def test_workers_with_gpus_and_claims_train_on_images_that_stay_as_they_are(pool
     empty_claim(namespace, "cache")
     (pool.folder / "pool.yaml").write_text(guide.block(having="tolerations"))
     upgrade = guide.block(having="quorate init /data").replace("init /data", "init /data --backbone tiny")
-    has_gpus = pool.gpus() >= 2 and pool.has_cuda()
-    pool.type(upgrade, *([] if has_gpus else ["--set=workers.gpus=0"]))
+    has_gpus = pool.gpus() >= 2
+    pool.type(
+        upgrade, variable("QUORATE_DEVICE", "auto") if has_gpus else "--set=workers.gpus=0"
+    )  # they may be made up
     workers = pool.await_workers(2)
     pool.type(guide.block(having="submit /dev/stdin --name"))
 
