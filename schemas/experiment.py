@@ -46,10 +46,11 @@ Section = TypeVar("Section", bound=Frozen)
 AUTO = "auto"
 """The name of the backbone until the loader has chosen one."""
 
-Legacy = Literal["approval", "defaults", "server_noise", "split", "steps"]
-"""What a run of an earlier format keeps. `approval`: only its hash at sites, which the others keep too. `defaults`: its
-own values for the keys that the loader chooses. `split`: a split that ignores copies. `steps`: fixed steps and
-penalties, wherever it names none. `server_noise`: its coordinator has added the noise, so it gets no more versions."""
+Legacy = Literal["defaults", "server_noise", "split", "steps", "synchronous"]
+"""What a run of an earlier format keeps, beside its hash at sites. `defaults`: its own values for the keys that the
+loader chooses. `split`: a split that ignores copies. `steps`: fixed steps and penalties, wherever it names none.
+`server_noise`: its coordinator has added the noise, so it gets no more versions. `synchronous`: its rounds wait for all
+live owners, whatever its quorum."""
 
 _CHOSEN = ("model", "method", "use_all_labels", "augment", "rounds", "codec", "evaluate")
 _PROTECTIONS = ("privacy", "secure_aggregation")

@@ -20,6 +20,10 @@ SLOW_DEADLINES, LONGEST_TASK_S = 10, 21_000.0
 """A slow owner has so many deadlines for a task, but not longer than a broker waits."""
 IMAGES_PER_DEADLINE = 500
 """A large site has a deadline for each so many of its images."""
+ANY_STALENESS = 1_000_000
+"""The default of `max_staleness`, which stands for no limit."""
+KEPT_VERSIONS = 3
+"""For how many versions a run without that limit keeps what an absent owner has left."""
 
 
 def stretched(deadline_s: float, deadlines: float = SLOW_DEADLINES) -> float:
@@ -47,23 +51,19 @@ class Rounds(Frozen):
     """When a round closes and which updates are aggregated (docs/rounds.md). Times are in seconds of the run's clock.
 
     The method replaces some of the defaults below; `quorate check FILE --verbose` shows yours.
-    Unset `in_flight`, `quorum` and `floor` then follow the number of owners. A round asks all of
-    them. Its quorum is three quarters of them, and its floor is half, both rounded up. With `min_updates` and no
-    `privacy`, the quorum spares at least one owner if the floor allows it. If each owner adds all the noise, the quorum
-    spares one of three or more, and the floor is two, or one of a pair. Such a run begins only with half of its owners,
-    and two at least. A site counts as one owner, so several owners at one site take turns unless you set `in_flight`.
+    Unset `in_flight`, `quorum` and `floor` follow the number of owners. A site counts as one owner, so several owners
+    at one site take turns unless you set `in_flight`.
 
     versions: the number of versions to commit. in_flight: the most owners that are asked at the same time.
-    quorum: the number of updates that closes a round. floor: the fewest updates with which it may close at its
+    quorum: the number of updates that closes a round. If that is all owners, the rounds are synchronous: they wait for
+    every live owner, even after the deadline. floor: the fewest updates with which a round may close at its
     deadline. grace_s: how long to wait for more updates after the quorum.
-    deadline_s: how long a round waits for its quorum. It is also how long a task may take, unless `min_updates` extends
-    that, and how long a site may be silent before the run gives it up.
-    task_s: how long a task may take while its worker keeps computing, at a site or in the pool. `deadline_s` then only
-    limits how long a worker may hang or be silent. It needs `min_updates`.
+    deadline_s: how long a round waits for its quorum, and how long a worker may hang or be silent. A task may take ten
+    deadlines.
+    task_s: how long a task may take instead, while its worker keeps computing.
     refill: whether owners are asked when a round closes or when an update arrives.
-    max_staleness: by how many versions an update may be late and still be aggregated. Unset, it is 1 if each owner
-    adds all the noise, 20 for `logistic`, 3 with `keep_latest`, 0 for other runs with `min_updates` and `at_close`, and
-    otherwise 2.
+    max_staleness: by how many versions an update may be late; later ones are rejected. The default sets no limit, but
+    is 0 for masks without a running sum. If you write 0, an unset `quorum` is all owners.
     staleness: the discount of an update that is l versions late. `sqrt` is 1 / sqrt(1 + l), `polynomial` is
     (1 + l)^-a, and `hinge` is 1 up to b and then 1 / (a (l - b) + 1), as in `{name: hinge, params: {a: 10, b: 4}}`.
     Unset, it is `constant` for a method or aggregator that allows no discount.
@@ -79,8 +79,7 @@ class Rounds(Frozen):
     by less than this. `logistic` ends sooner beside a slow owner if it converges fast
     (docs/reference/how-logistic-works.md). For FedCLIP's preset `narrow`, it bounds the error on the training
     images instead. Methods other than this and `logistic` make all versions.
-    min_updates: how often each live owner must contribute to the run. If set, a slow owner has ten deadlines for a
-    task, and unset `in_flight`, `quorum` and `floor` follow the number of sites, so that the others go on without it.
+    min_updates: how often each live owner must contribute. The last rounds wait for those that have not.
     keep_latest: while a slow owner works, its latest model stays in the mean of every version. Late updates then get no
     discount by default. It needs a method that simply averages models (docs/reference/combinations.md). It does not
     work with privacy, `at_arrival` or `mix`, and secure aggregation needs `secure_aggregation.running_sum`.
@@ -105,7 +104,7 @@ class Rounds(Frozen):
     grace_s: Seconds = 2.0
     deadline_s: Seconds = Field(default=60.0, gt=0)
     refill: Literal["at_close", "at_arrival"] = "at_close"
-    max_staleness: int = Field(default=2, ge=0, le=1_000_000)
+    max_staleness: int = Field(default=ANY_STALENESS, ge=0, le=ANY_STALENESS)
     staleness: Staleness = Sqrt()
     apply: Literal["delta", "mix"] = "delta"
     server_lr: PositiveFloat = 1.0
@@ -137,12 +136,18 @@ class Rounds(Frozen):
             yield f"floor {self.floor} must not be above quorum {self.quorum}"
 
     @property
-    def task_ttl_s(self) -> float:
-        """How long a task may wait in its queue: as long as its result may be admitted.
+    def kept_versions(self) -> int:
+        """For how many versions the run keeps a task that it has given up, and the model of an absent owner."""
+        return self.max_staleness if self.max_staleness < ANY_STALENESS else KEPT_VERSIONS
 
-        That is at least twice the time that the task may take. Its grants outlast this wait.
-        """
-        admissible_s = self.deadline_s * (1 + self.max_staleness) + self.grace_s
+    def is_synchronous(self, owners: int) -> bool:
+        """Whether the quorum spares none of so many owners. Each round then waits for all that are live."""
+        return self.quorum >= min(owners, self.in_flight)
+
+    @property
+    def task_ttl_s(self) -> float:
+        """How long a task may wait in its queue: at least twice the time that it may take. Its grants outlast that."""
+        admissible_s = self.deadline_s * (1 + self.kept_versions) + self.grace_s
         return max(admissible_s, 2 * self.slow_task_s)
 
     @property

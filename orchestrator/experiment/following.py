@@ -24,15 +24,6 @@ from quorate.schemas.splits import FOLDS_ISOLATE
 from quorate.schemas.staleness import Constant
 from quorate.schemas.zero_shot_share import unmixed
 
-INCREMENTAL_STALENESS = 20
-"""The default of `max_staleness` for a method to which a late update does no harm."""
-
-LATEST_STALENESS = 3
-"""Its default with `keep_latest`: a slow owner then answers once in four versions."""
-
-NOISY_STALENESS = 1
-"""Its default if each owner adds all the noise. Every version costs budget, so a slow owner has a say in half."""
-
 GPU_TASKS = 4
 """How many tasks the clients of a round are divided into if they train on GPUs: several GPUs can then share them."""
 
@@ -195,14 +186,9 @@ def _with_staleness(draft: Draft) -> Experiment:
     discounts = traits.discounted and draft.aggregator.discounts and not rounds.keep_latest
     if rounds.max_staleness and not discounts and not draft.is_written("rounds.staleness"):
         experiment = with_rounds(experiment, staleness=Constant(name="constant"))
-    if "max_staleness" in rounds.model_fields_set:
-        return experiment
-    if experiment.has_only_noise and rounds.refill == "at_close":
-        return with_rounds(experiment, max_staleness=NOISY_STALENESS)
-    if traits.incremental:
-        return with_rounds(experiment, max_staleness=INCREMENTAL_STALENESS)
-    if rounds.keep_latest:
-        return with_rounds(experiment, max_staleness=LATEST_STALENESS)
+    is_kept = traits.incremental or rounds.keep_latest
+    if experiment.secure_aggregation and not is_kept and rounds.refill == "at_close":
+        return with_unset(experiment, {"rounds.max_staleness": 0})  # a sum would forget an owner that it lacks
     return experiment
 
 

@@ -195,10 +195,20 @@ def _counts(draft: Draft, setup: Setup) -> dict[str, int]:
     elif e.privacy:
         is_one_sum = e.privacy.is_per_unit and not draft.method.adds_own_noise(e)
         best = private_counts(best, shares_noise=has_masks and is_one_sum)
+    if _spares_nobody(e):
+        best["quorum"] = asked
     highest_floor = written.get("quorum", asked)
     floor = written.get("floor", max(min(best["floor"], highest_floor), draft.aggregator.least))
     quorum = written.get("quorum", max(best["quorum"], floor))
     return {"in_flight": max(asked, quorum), "quorum": quorum, "floor": floor}
+
+
+def _spares_nobody(experiment: Experiment) -> bool:
+    """Whether a lower quorum would only lose updates: none may be late, or long tasks queue for the pool's workers."""
+    rounds = experiment.rounds
+    has_long_tasks = rounds.task_s or "rounds.task_s" in experiment.method_profile.settings
+    is_queued = has_long_tasks and not (experiment.sites or experiment.simulate)
+    return rounds.refill == "at_close" and bool(is_queued or not rounds.max_staleness)
 
 
 def _check_counts(draft: Draft, owners: int) -> Iterator[Conflict | Note]:

@@ -158,8 +158,8 @@ class Plan:
 
     @cached_property
     def straggler_policy(self) -> StragglerPolicy:
-        """What replaces a missing update."""
-        policy = StragglerPolicy.of(self.experiment, self.method, self.aggregator, self.transforms)
+        """How the run treats a missing update."""
+        policy = StragglerPolicy.of(self.experiment, self.method)
         return replace(policy, opening=Reason.JOINT_START) if self.members else policy
 
     @cached_property

@@ -78,7 +78,7 @@ def needs_all_sites(plan: Plan) -> bool:
 def floor_warnings(plan: Plan) -> Iterator[str]:
     """A warning if the run cannot go on while one site is away, unless `about_slow_sites` says why."""
     sites, floor = plan.experiment.sites or (), plan.experiment.rounds.floor
-    needs_all = plan.straggler_policy.needs_all(len(sites))
+    needs_all = 1 < len(sites) <= floor
     if doomed := doomed_warnings(plan):
         yield from doomed
     elif needs_all and plan.versions and not (needs_all_sites(plan) or why_all_wait(plan.experiment.model_dump())):

@@ -54,7 +54,7 @@ def drop_restart(draft: Draft) -> Iterator[Change]:
     e, rounds = draft.experiment, draft.experiment.rounds
     if not e.may_restart:
         return
-    policy = StragglerPolicy.of(e, draft.method, draft.aggregator, draft.transforms)
+    policy = StragglerPolicy.of(e, draft.method)
     reasons = {
         "a simulation has no sites to wait for": not e.sites,
         "a private run cannot spend its budget twice": e.privacy,

@@ -188,7 +188,7 @@ def _note_what_sites_send(plan: Plan, findings: Findings) -> None:
         advise("the data are at {}: each owner checks them there with `{}`", sites, Command("check", "site.yaml")),
         is_main=True,
     )
-    if waiting := about_slow_sites(experiment, plan.method, plan.aggregator, plan.transforms):
+    if waiting := about_slow_sites(experiment, plan.method):
         findings.summary.append(waiting)
         findings.add_fact(waiting)
     for who, policy in _senders(experiment).items():

@@ -64,7 +64,7 @@ def _notes(plan: "Plan", findings: Findings) -> list[str]:
     experiment = plan.experiment
     notes = [fact for fact in findings.facts if fact.startswith("classes ")]
     has_masked_sites = experiment.sites and experiment.secure_aggregation
-    if has_masked_sites and (waiting := about_slow_sites(experiment, plan.method, plan.aggregator, plan.transforms)):
+    if has_masked_sites and (waiting := about_slow_sites(experiment, plan.method)):
         notes.append(waiting)
     if experiment.sites and plan.method.traits.needs_public:
         notes.append(preflight.POOL_NEEDED)

@@ -1,6 +1,6 @@
 """Experiments of formats 1 to 11, whose key `defaults` chose among the settings of several releases.
 
-They leave out keys that are off. The schema's plain defaults are those values, so nothing has to be filled in.
+They leave out keys that are off. The schema's plain defaults are those values, apart from that of `min_updates`.
 """
 
 from collections.abc import Mapping
@@ -9,14 +9,14 @@ from typing import Any
 from quorate.schemas.migrations.messages import without
 
 LAST_DEFAULTS = "0.39"
-"""The value of `defaults` that stood for today's settings."""
+"""The value of `defaults` that stood for the latest settings. A file with it gets no note."""
 
 
 def stored(values: Any) -> Any:
     """Return today's form of an experiment that a run or a site has stored. Any other value stays as it is."""
     if not isinstance(values, Mapping) or _is_complete(values):
         return values
-    return submitted(values) | {"legacy": [*_legacy(values), *_of_noise(values.get("privacy"))]}
+    return submitted(values) | {"legacy": [*_legacy(values), *_of_noise(values.get("privacy")), *_of_rounds(values)]}
 
 
 def submitted(values: Any) -> Any:
@@ -24,6 +24,8 @@ def submitted(values: Any) -> Any:
     if not isinstance(values, Mapping):
         return values
     today = without(dict(values), "defaults")
+    if isinstance(rounds := values.get("rounds"), Mapping):
+        today["rounds"] = {"min_updates": 0, **rounds}
     if isinstance(privacy := values.get("privacy"), Mapping):
         today["privacy"] = {"unit": "client", **without(dict(privacy), "noise_by")}
     return today
@@ -52,15 +54,16 @@ def about_defaults(value: object) -> list[str]:
 
 
 def _legacy(values: Mapping[str, Any]) -> list[str]:
-    """The last defaults are today's, except with privacy or masks, and that a file without a backbone got `tiny`."""
-    match {"defaults": "0.3", **values}:  # releases up to 0.3 did not store the key
-        case {"defaults": "0.3"}:
-            return ["defaults", "split", "steps"]
-        case {"privacy": dict()} | {"secure_aggregation": dict()}:
-            return ["defaults"]
-        case {"defaults": "0.39", "model": {"backbone": {"name": name}}} if name != "tiny":
-            return ["approval"]
-    return ["defaults"]
+    """Releases up to 0.3 did not store the key `defaults`."""
+    return ["defaults", "split", "steps"] if values.get("defaults", "0.3") == "0.3" else ["defaults"]
+
+
+def _of_rounds(values: Mapping[str, Any]) -> list[str]:
+    """With `min_updates`, a round that took no late update waited for every live owner, whatever its quorum."""
+    match values.get("rounds"):
+        case {"min_updates": updates, "max_staleness": 0} if updates:
+            return ["synchronous"]
+    return []
 
 
 def _of_noise(privacy: object) -> list[str]:

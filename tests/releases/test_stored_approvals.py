@@ -139,7 +139,7 @@ def test_each_default_that_reveals_more_needs_a_new_approval(run, more):
 @pytest.mark.parametrize("name", ["plain"])
 @pytest.mark.parametrize("was_shown", [False, True])
 def test_a_run_that_calls_itself_stored_gets_no_counts_for_visitors_that_the_owner_has_not_seen(run, was_shown):
-    asked = as_new(run, {"model.zero_shot_for_visitors": 0.5, "legacy": ("approval",), "seed": 7 * was_shown})
+    asked = as_new(run, {"model.zero_shot_for_visitors": 0.5, "legacy": ("defaults",), "seed": 7 * was_shown})
     if was_shown:
         Approvals(Path("north")).request("new", asked)
         Approvals(Path("north")).approve(experiment_hash(asked))

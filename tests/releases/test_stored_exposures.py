@@ -115,7 +115,7 @@ def test_a_task_that_has_waited_with_a_notice_can_still_be_read():
 
 def test_a_new_run_whose_owners_add_the_noise_is_another_experiment(expected, sites):
     stored = stored_experiment(sites.runtime(), "noisy")
-    assert experiment_hash(stored.model_copy(update={"legacy": ("approval",)})) != expected["hash"]
+    assert experiment_hash(stored.model_copy(update={"legacy": ("defaults",)})) != expected["hash"]
 
 
 def test_a_file_may_say_that_owners_add_the_noise_but_not_that_the_coordinator_does(expected):

@@ -152,7 +152,7 @@ def test_no_crash_loses_a_slow_sites_model(images, tmp_path, sweep):
 
 def said(experiment):
     made = plan(experiment)
-    return about_slow_sites(experiment, made.method, made.aggregator, made.transforms)
+    return about_slow_sites(experiment, made.method)
 
 
 @pytest.mark.parametrize(

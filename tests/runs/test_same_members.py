@@ -43,7 +43,7 @@ def test_every_sum_of_logistic_waits_for_a_slow_site(sites):
     outcome = sites.run(logistic())
     assert members(outcome) == [ALL] * 3
     made = plan(logistic())
-    assert "waits for the slowest" in about_slow_sites(made.experiment, made.method, made.aggregator, ())
+    assert "waits for the slowest" in about_slow_sites(made.experiment, made.method)
 
 
 @pytest.mark.parametrize("in_flight", [4, pytest.param(3, marks=slow)])

@@ -17,18 +17,18 @@ CURE = "In a new run with secure_aggregation.running_sum: true and four or more 
     ("sites", "changes", "ending"),
     [
         ("abc", {}, "update; a fourth site lifts this, but the sums single out a newcomer."),
-        ("abcd", {}, "its model stays in the mean. If a site misses a masked sum, its updates can be estimated."),
-        ("abcd", {"rounds": {"floor": 4}}, "because rounds.floor is 4."),
+        ("abcd", {}, "latest model stays in the mean. If a site misses a masked sum, its updates can be estimated."),
+        ("abcd", {"rounds": {"floor": 4}}, "because the quorum needs every owner."),
         ("abc", {"method": "logistic"}, "wait too, because every masked sum of this run needs the same owners."),
         ("abc", NO_RUNNING_SUM, f"update. {CURE}"),
-        ("abcd", NO_RUNNING_SUM, f"masks hide each owner's model. {CURE}"),
-        ("abc", {"method": "zoopfl"}, "wait too, because method zoopfl does not simply average the owners' models."),
+        ("abcd", NO_RUNNING_SUM, f"needs a share of every owner. {CURE}"),
+        ("abc", {"method": "zoopfl"}, "wait too, because the masked sum needs a share of every owner."),
     ],
 )
 def test_the_reason_and_the_cure_fit_the_run(sites, changes, ending):
     masked = {"model": BACKBONE, "method": "fedclip", "secure_aggregation": True}
     made = plan(read(masked | {"sites": list(sites)} | changes, "r", {}))
-    said = about_slow_sites(made.experiment, made.method, made.aggregator, made.transforms)
+    said = about_slow_sites(made.experiment, made.method)
     assert said.endswith(ending) and ("sum of two" in said) == (len(sites) == 3)
     assert len(sites) > 3 or not list(floor_warnings(made))
 
@@ -46,7 +46,7 @@ def test_the_reason_and_the_cure_fit_the_run(sites, changes, ending):
 def test_a_masked_run_says_what_a_late_site_does_to_it(changes, facts):
     masked = {"model": BACKBONE, "method": "logistic", "secure_aggregation": True}
     made = plan(read(masked | {"sites": list("abcd")} | changes, "r", {}))
-    said = about_slow_sites(made.experiment, made.method, made.aggregator, made.transforms)
+    said = about_slow_sites(made.experiment, made.method)
     assert all(fact in said for fact in facts), said
 
 

@@ -1,4 +1,4 @@
-"""What replaces a missing update, and which owners a round needs for which reason."""
+"""Which owners a round needs for which reason."""
 
 import pytest
 
@@ -23,7 +23,9 @@ from tests.support.states import (
 
 BLOB = BlobRef(key="some/blob", sha256="0" * 64, size=1)
 MASKS = {"secure_aggregation": True}
+PLAIN_SUM = {"secure_aggregation": {"running_sum": False}}
 CA2FL = {"aggregator": "ca2fl"}
+PATIENCE = {"evaluate": {"every": 1, "patience": 2}}
 LOGISTIC = {"method": "logistic"}
 
 
@@ -59,71 +61,77 @@ def required(state):
 
 
 @pytest.mark.parametrize(
-    ("changes", "replacement", "reason"),
+    ("changes", "reason"),
     [
-        ({}, "reuse", None),
-        (MASKS, "reuse", None),
-        (LOGISTIC, "drop", None),
-        (CA2FL, "nothing", Reason.NO_REUSE),
-        ({"rounds": {"keep_latest": False}}, "nothing", Reason.STALE),
-        ({"rounds": {"floor": 4}}, "reuse", Reason.FLOOR),
-        ({"rounds": {"floor": 4, "keep_latest": False}}, "nothing", Reason.FLOOR),
+        ({}, None),
+        (MASKS, None),
+        (LOGISTIC, None),
+        (CA2FL, None),
+        ({"rounds": {"keep_latest": False}}, None),
+        ({"rounds": {"quorum": 3, "max_staleness": 0}}, None),
+        ({"rounds": {"max_staleness": 0}}, Reason.QUORUM),
+        ({"rounds": {"quorum": 4}}, Reason.QUORUM),
+        ({"rounds": {"quorum": 4, "in_flight": 8, "min_updates": 0}}, Reason.QUORUM),
+        ({"rounds": {"floor": 4}}, Reason.QUORUM),
+        (PLAIN_SUM, Reason.WHOLE_SUM),
     ],
 )
-def test_a_round_waits_for_the_reason_that_the_policy_predicts(changes, replacement, reason):
+def test_a_round_waits_for_the_reason_that_the_policy_predicts(changes, reason):
     state = round_without_west(changes)
     state.latest = {update.client: update for update in state.accepted.values()}
-    assert (state.rules.policy.replacement, state.rules.policy.why_rounds_wait(len(FOUR))) == (replacement, reason)
+    assert state.rules.policy.why_rounds_wait(len(FOUR)) is reason
     assert required(state) == ({"west": reason} if reason else {})
 
 
 def test_only_masked_rounds_wait_because_owners_take_turns():
-    assert planned(MASKS).straggler_policy.why_rounds_wait(len(FOUR) + 1) is Reason.TURNS
+    assert planned(MASKS).straggler_policy.why_rounds_wait(len(FOUR) + 1) is Reason.WHOLE_SUM
     assert planned({}).straggler_policy.why_rounds_wait(len(FOUR) + 1) is None
 
 
 @pytest.mark.parametrize(
     ("changes", "situation", "reasons"),
     [
-        ({}, {"answered": ["east"]}, dict.fromkeys(FOUR[1:], Reason.FLOOR)),
-        ({}, {"version": 3, "lag": 2}, {}),
-        ({}, {"version": 3, "lag": 3}, {"west": Reason.STALE}),
+        ({}, {"answered": ["east"]}, dict.fromkeys(FOUR[1:], Reason.TOO_FEW)),
+        ({}, {"version": 9, "lag": 9}, {}),
+        ({"rounds": {"max_staleness": 3}}, {"version": 3, "lag": 3}, {}),
         ({"rounds": {"versions": 4, "min_updates": 2}}, {"version": 1}, {}),
-        ({"rounds": {"versions": 4, "min_updates": 2}}, {"version": 2}, {"west": Reason.MIN_UPDATES}),
-        (MASKS, {}, {"west": Reason.NEW_SUM}),
-        ({"rounds": {"min_updates": 0}}, {"answered": []}, {}),
+        ({"rounds": {"versions": 4, "min_updates": 2}}, {"version": 2}, {"west": Reason.END}),
+        ({"rounds": {"versions": 4, "min_updates": 0}}, {"version": 3}, {}),
+        (MASKS, {}, {"west": Reason.WHOLE_SUM}),
+        ({"rounds": {"min_updates": 0}}, {"answered": []}, dict.fromkeys(FOUR, Reason.TOO_FEW)),
     ],
 )
-def test_an_owner_is_required_when_its_update_cannot_be_replaced(changes, situation, reasons):
+def test_a_round_waits_only_for_its_floor_for_masks_and_for_the_end(changes, situation, reasons):
     assert required(round_without_west(changes, **situation)) == reasons
 
 
 def test_an_owner_is_required_once_the_others_have_converged_unless_it_is_offline():
     state = round_without_west(LOGISTIC | {"rounds": {"min_updates": 1}})
     state.changes = dict.fromkeys(FOUR[:3], 0.0)
-    assert required(state) == {"west": Reason.CONVERGED}
+    assert required(state) == {"west": Reason.END}
     applied(state, Offline(version=state.version, sites=("west",)))
     assert required(state) == {}
 
 
 @pytest.mark.parametrize(
-    ("changes", "reasons"),
+    ("changes", "version", "reasons"),
     [
-        ({}, {}),
-        (LOGISTIC, {}),
-        ({"evaluate": {"every": 1, "patience": 2}}, {"late": Reason.NEW_SITE}),
+        ({}, 1, {}),
+        (LOGISTIC, 1, {}),
+        (PATIENCE, 1, {}),
+        (PATIENCE, 9, {"late": Reason.END}),
     ],
 )
-def test_a_joining_site_is_required_only_in_a_run_that_cannot_hold_for_it(changes, reasons):
-    state = round_without_west(changes)
+def test_a_joining_site_is_required_only_at_the_end_of_a_run_that_cannot_hold_for_it(changes, version, reasons):
+    state = round_without_west(changes, version)
     applied(state, Invited(version=state.version, sites=("late",)))
     set_site(state, "late", name="encoding", until=600.0)
     assert required(state) == reasons
 
 
 def test_check_and_a_waiting_run_give_the_same_reason():
-    made, state = planned(CA2FL), round_without_west(CA2FL)
-    reason = made.straggler_policy.explain(Reason.NO_REUSE)
+    made, state = planned(PLAIN_SUM), round_without_west(PLAIN_SUM)
+    reason = made.straggler_policy.explain(Reason.WHOLE_SUM)
     waiting = first([awaited_clients.in_round(state, 2.0)], WaitingEvent)
     assert reason and waiting.reasons == (reason,) and reason in waiting_for(waiting)
-    assert reason in about_slow_sites(made.experiment, made.method, made.aggregator, made.transforms)
+    assert reason in about_slow_sites(made.experiment, made.method)

@@ -54,6 +54,11 @@ def opened(was: Round | None, version: int, at: float, depth: int) -> Round:
     return Round(bases=bases, since=at, opened_at=at)
 
 
+def since(was: Round, oldest: int) -> Round:
+    """The round without the bases that no task from version `oldest` on needs for its lag."""
+    return was.model_copy(update={"bases": was.bases[max(0, bisect_right(was.bases, oldest) - 1) :]})
+
+
 def rebased(was: Round, version: int, depth: int) -> Round:
     """An open round after the merge of another group changed its model: clients asked from now on get the new one."""
     return was.model_copy(update={"bases": (*was.bases, version)[-depth:]})

@@ -37,6 +37,12 @@ class Ledger:
         """Treat these clients as failing at once, because they have used up the time of a task."""
         self.failures |= dict.fromkeys(clients, TIMED_OUT)
 
+    def excuse(self, clients: Iterable[str]) -> None:
+        """Take back the failure that was just counted, because these clients are only slow."""
+        for client in clients:
+            if not self.has_timed_out(client) and client in self.failures:
+                self.failures[client] = max(0, self.failures[client] - 1)
+
     def has_timed_out(self, client: str) -> bool:
         """Whether a client has used up the time of a task since its last accepted update."""
         return self.failures.get(client) == TIMED_OUT

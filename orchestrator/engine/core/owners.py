@@ -249,7 +249,7 @@ def stand_ins(state: RunState, counted: Collection[Accepted]) -> list[Accepted]:
 
     Only updates for the group of the counted ones stand in. `RunState.latest` has none from a client's earlier group.
     A client whose site is offline or whose task has expired is left out, so that it does not hold the others back.
-    If sites are offline within seconds, their updates stay as long as those of a slow site would.
+    If sites are offline within seconds, their updates stay for a few versions.
     """
     if not state.spec.keep_latest:
         return []
@@ -257,7 +257,7 @@ def stand_ins(state: RunState, counted: Collection[Accepted]) -> list[Accepted]:
     closing = {update.group for update in counted}
     kept = (state.latest[client] for client in sorted(working) if client in state.latest)
     latest = [update for update in kept if update.group in closing]
-    oldest = state.version - state.spec.max_staleness if state.rules.policy.goes_on_at_once else inf
+    oldest = state.version - state.spec.kept_versions if state.rules.policy.goes_on_at_once else inf
     offline = state.offline_sites()
     return [update for update in latest if state.roster.sites[update.client] not in offline or update.base >= oldest]
 

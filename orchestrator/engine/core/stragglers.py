@@ -1,4 +1,7 @@
-"""Says which owners a round needs and why, and whether the model has settled for all live ones (docs/rounds.md).
+"""Says which owners a round waits for, and whether the model has settled for all live ones (docs/rounds.md).
+
+A round waits for its quorum, for the owners that a masked sum needs, and at the end of the run for those that have not
+had their say.
 
 A client is live unless its site is offline or its tasks keep failing. It is done when it has counted
 `rounds.min_updates` times, and the version with its last update has changed the model by less than `rounds.tolerance`.
@@ -38,53 +41,44 @@ class Required:
 def required_owners(state: RunState, group: str, now: float) -> list[Required]:
     """Return the live owners for which the round of a group stays open, even after its grace period and its deadline.
 
-    If the policy makes every round wait, they get its reason, so that a run says what `quorate check` has said.
+    The first reason that applies decides, so that a run says what `quorate check` has said.
     """
     demand = owners.demand(state)
-    live = [task for task in _live_tasks(state, demand, now) if task.group == group]
-    reasons = _reasons(state, group, live)
+    always = state.rules.policy.why_rounds_wait(_owner_count(state))
+    live = _live_tasks(state, group, demand, now)
+    everybody = always or _why_all_are_needed(state, group)
+    required = []
     for task in live:
-        if demand.reason and not demand.awaited.isdisjoint(task.clients):
-            reasons[task.task_id] = Required(task, demand.reason)
-    required = list(reasons.values())
-    if always := required and state.rules.policy.why_rounds_wait(len(owners.willing_clients(state))):
-        return [Required(one.task, always) if one.task.kind == "train" else one for one in required]
-    return required
+        is_demanded = demand.reason and not demand.awaited.isdisjoint(task.clients)
+        if reason := demand.reason if is_demanded else everybody:
+            required.append(Required(task, reason))
+    if not everybody:
+        demanded = {one.task.task_id for one in required}
+        others = [task for task in live if task.task_id not in demanded]
+        required += [Required(task, Reason.END) for task in _needed_for_end(state, others)]
+    return required + [Required(task, Reason.END) for task in _needed_for_end(state, _awaited_in_rounds(state))]
 
 
-def _reasons(state: RunState, group: str, live: list[OpenTask]) -> dict[str, Required]:
-    """By their ids, the tasks that a round needs. The first rule that applies decides."""
-    if too_few := _why_too_few(state, group):
-        return {task.task_id: Required(task, too_few) for task in live}
-    tasks = live + _awaited_in_rounds(state)
-    if everybody := _why_all_are_needed(state):
-        return {task.task_id: Required(task, everybody) for task in tasks}
-    if _are_done(state, state.accepted_clients()):  # more versions would not help these
-        unfinished = (task for task in tasks if task.kind == "describe" or not _are_done(state, task.clients))
-        return {task.task_id: Required(task, Reason.CONVERGED) for task in unfinished}
-    return {task.task_id: Required(task, reason) for task in tasks if (reason := _why_needed(state, task))}
+def is_synchronous(state: RunState) -> bool:
+    """Whether every round waits for all live owners."""
+    return state.rules.policy.why_rounds_wait(_owner_count(state)) is not None
 
 
-def _why_too_few(state: RunState, group: str) -> Reason | None:
-    """Why the updates so far cannot make a version."""
+def _owner_count(state: RunState) -> int:
+    """A site that has not joined counts as one owner."""
+    return len(state.roster.sites) + len(set(state.rules.sites) - state.joined_sites())
+
+
+def _why_all_are_needed(state: RunState, group: str) -> Reason | None:
+    """Why this round can spare nobody, although others of the run can."""
     progress = owners.progress(state, group)
-    floor = owners.round_numbers(state, group).floor
-    if progress.reaches(min(floor, progress.asked)):
-        return None
-    return Reason.FLOOR if progress.accepted < floor else Reason.TOO_FEW_OWNERS
-
-
-def _why_all_are_needed(state: RunState) -> Reason | None:
-    """Why nothing replaces anybody's update in this round."""
+    if not progress.reaches(min(owners.round_numbers(state, group).floor, progress.asked)):
+        return Reason.TOO_FEW
     if state.rules.policy.reuses_shares and not state.latest:
-        return Reason.NEW_SUM
-    if state.rules.begins_with_moments and state.is_first_round:
-        return Reason.MOMENTS
-    if state.rules.experiment.has_only_noise and state.version < max(1, state.rules.moment_rounds):
-        return Reason.BUDGET
+        return Reason.WHOLE_SUM
     if _would_expose_first_share(state):
         return Reason.FIRST_SHARE
-    return Reason.HOLD if _is_down_to_reserve(state) else None
+    return Reason.MOMENTS if state.version - state.first_version < state.rules.moment_rounds else None
 
 
 def _would_expose_first_share(state: RunState) -> bool:
@@ -94,25 +88,25 @@ def _would_expose_first_share(state: RunState) -> bool:
     return is_few and any(state.updates_of(client) == 1 and client not in state.latest for client in accepted)
 
 
-def _why_needed(state: RunState, task: OpenTask) -> Reason | None:
-    """Why the answer to this task cannot wait for a later version."""
+def _needed_for_end(state: RunState, tasks: list[OpenTask]) -> list[OpenTask]:
+    """Those of the tasks without which the run cannot end, once the others have converged or few versions are left."""
+    if not tasks or _is_down_to_reserve(state):
+        return tasks
+    if state.accepted and _are_done(state, state.accepted_clients()):
+        return [task for task in tasks if task.kind == "describe" or not _are_done(state, task.clients)]
+    return [task for task in tasks if _versions_needed(state, task) >= state.versions_left]
+
+
+def _versions_needed(state: RunState, task: OpenTask) -> int:
+    """How many versions the run must keep for the owners of a task. A site that encodes needs one more to join."""
+    updates = state.spec.min_updates
+    if not updates:
+        return 0
     if task.kind == "describe":
-        return _why_joins_now(state)
-    if state.lag(task) >= state.spec.max_staleness:
-        return Reason.STALE
-    if max(_lacking_updates(state, client) for client in task.clients) >= state.versions_left:
-        return Reason.MIN_UPDATES
+        return updates + 1
     if _is_dominant(state, task):
-        return Reason.MOST_IMAGES
-    is_queued = state.spec.task_s and not task.site and task.task_id not in state.held  # and so not slow
-    return Reason.POOL if is_queued else None
-
-
-def _why_joins_now(state: RunState) -> Reason | None:
-    """Why a site that has missed the start cannot join a later round, in a run that cannot hold for it."""
-    if state.rules.policy.replacement != "drop":
-        return Reason.NEW_SITE
-    return Reason.MIN_UPDATES if state.versions_left <= state.spec.min_updates + 1 else None
+        updates = max(updates, state.spec.versions // 2)
+    return updates - min(map(state.updates_of, task.clients))
 
 
 def must_hold(state: RunState, now: float) -> bool:
@@ -196,21 +190,21 @@ def _awaited_in_rounds(state: RunState) -> list[OpenTask]:
     return [] if state.rules.policy.goes_on_at_once else joining_tasks(state)
 
 
-def _live_tasks(state: RunState, demand: Demand, now: float) -> list[OpenTask]:
+def _live_tasks(state: RunState, group: str, demand: Demand, now: float) -> list[OpenTask]:
     """The training tasks of live clients. The pool has no claim, so it is live only while it works on something."""
     is_pool_working = None in state.working_sites(state.open.data.values(), now)
     offline = state.offline_sites()
     ledger = state.ledger
-    is_irreplaceable = state.rules.policy.replacement == "nothing"
+    spares_nobody = is_synchronous(state)
 
     def is_live(client: str) -> bool:
         if client in demand.excluded:
             return False
-        if is_irreplaceable or client in demand.awaited:  # a failing client can only recover in a round that waits
+        if spares_nobody or client in demand.awaited:  # a failing client can only recover in a round that waits
             return not ledger.has_timed_out(client)
         return not ledger.is_failing(client)
 
-    tasks = (task for task in state.tasks_that("train") if any(map(is_live, task.clients)))
+    tasks = (task for task in state.tasks_that("train") if task.group == group and any(map(is_live, task.clients)))
     return [task for task in tasks if (task.site not in offline if task.site else is_pool_working)]
 
 
@@ -227,7 +221,7 @@ def _present_clients(state: RunState, now: float) -> set[str]:
 
 
 def _is_dominant(state: RunState, task: OpenTask) -> bool:
-    """Whether the task is of a large site with most of the images. Rounds without it would use up the versions."""
+    """Whether the task is of a large site with most of the images. The run keeps half of its versions for it."""
     images = state.images_of(task)
     if state.spec.working_s(images) <= state.spec.slow_task_s and not state.spec.task_s:
         return False

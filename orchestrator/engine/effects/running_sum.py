@@ -22,7 +22,6 @@ from quorate.learning.privacy.share import REPLACES, STAMP, stamp
 from quorate.orchestrator.engine.core import owners
 from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.messages import BlobRef, ClientResult, Description, Rejected
 from quorate.schemas.run_records import Accepted, OpenTask
@@ -61,7 +60,7 @@ def warnings(plan: Plan, descriptions: Iterable[Description]) -> Iterator[str]:
     training = sum(split.train > 0 for site in descriptions for split in site.clients.values())
     if plan.experiment.sites and policy.takes_turns(training):
         cure = f"set rounds.in_flight: {training}, and a quorum that can do without any one site"
-        yield f"masked rounds wait for slow sites, because {policy.explain(Reason.TURNS)} ({cure})"
+        yield f"masked rounds wait for slow sites, because owners take turns ({cure})"
 
 
 @dataclass(eq=False)

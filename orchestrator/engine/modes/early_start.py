@@ -39,7 +39,7 @@ class EarlyStart(Mode):
         late = [description for description in state.descriptions if description.site in encoding]
         owners = sum(split.weight > 0 for description in ready for split in description.clients.values())
         has_quorum = owners >= max(state.spec.floor, state.rules.least, state.spec.quorum - len(start.absent))
-        if None in encoding or not has_quorum or state.rules.policy.why_start_waits or start.agreed is None:
+        if None in encoding or not has_quorum or state.rules.policy.start_waits or start.agreed is None:
             return False
         if any(mode.against_site(state, description) for mode in state.rules.modes for description in late):
             return False

@@ -28,7 +28,7 @@ def load(state: RunState, loaded: facts.Loaded) -> list[facts.JournalEntry]:
 
 
 def _load_versions(state: RunState, commit: Commit) -> None:
-    bases = tuple(range(max(0, commit.version - state.spec.max_staleness), commit.version + 1))
+    bases = tuple(range(max(0, commit.version - state.spec.kept_versions), commit.version + 1))
     fresh = Round(bases=bases, since=commit.at, opened_at=commit.at)
     models = commit.models.get(commit.version, {ALL: None})
     state.version = commit.version

@@ -108,7 +108,7 @@ def _take_counted(state: RunState, closed: Closed) -> list[Accepted]:
 def _keep_latest(state: RunState, merged: facts.Merged, counted: list[Accepted]) -> dict[str, list[str]]:
     """Keep the clients' last updates, if the run needs them. Returns who had a stand-in, for the journal.
 
-    A stand-in may be as old as two of the slowest tasks. Older ones are of clients that are seldom asked.
+    A slow client keeps its stand-in while it works. One that is seldom asked loses it.
     """
     if state.rules.experiment.has_running_sum:
         state.latest = dict(state.latest if merged.shares is None else merged.shares)
@@ -118,8 +118,9 @@ def _keep_latest(state: RunState, merged: facts.Merged, counted: list[Accepted])
     if state.rules.keeps_latest and not is_opening:
         state.latest |= {update.client: update for update in counted}
     if state.spec.keep_latest:
-        oldest = state.version + 1 - 2 * state.spec.max_staleness * len(state.roster.members)
-        state.latest = {client: update for client, update in state.latest.items() if update.base >= oldest}
+        oldest = state.version + 1 - 2 * state.spec.kept_versions * len(state.roster.members)
+        active = {*state.training_clients(), *state.accepted_clients(), *(update.client for update in counted)}
+        state.latest = {name: one for name, one in state.latest.items() if one.base >= oldest or name in active}
     return {"stand_ins": stand_ins} if stand_ins else {}
 
 
@@ -173,8 +174,11 @@ def _about(update: Accepted) -> dict[str, object]:
 def _open_round(state: RunState, version: int, group: str, at: float) -> None:
     state.version = version
     state.rounds[group] = groups.opened(state.rounds[group], version, at, state.spec.max_staleness + 1)
-    oldest = min(state.rounds[name].bases[0] for name in owners.groups_in_turn(state) or state.rounds)
+    kept = -1 - state.spec.kept_versions
+    oldest = min(state.rounds[name].bases[kept:][0] for name in owners.groups_in_turn(state) or state.rounds)
     state.expired = {task_id: task for task_id, task in state.expired.items() if task.base >= oldest}
+    begun = (*state.tasks_that("train"), *state.accepted.values())
+    state.rounds[group] = groups.since(state.rounds[group], min([oldest, *(one.base for one in begun)]))
     _forget_old(state)
 
 
@@ -235,6 +239,8 @@ def expire_outdated(state: RunState, outdated: facts.Outdated) -> Iterator[Journ
         if state.lag(task) > state.spec.max_staleness:
             cause = Cause.TOO_STALE if task.group in state.rounds else Cause.MOVED
             yield from records.expire_task(state, task, cause.reason(), outdated.at)
+            if task.started_at is not None:
+                state.ledger.excuse(task.clients)
     for task in state.tasks_that("train"):
         if all(state.has_moved(task, client) for client in task.clients):
             yield from records.expire_task(state, task, Cause.MOVED.reason(), outdated.at)
