@@ -14,7 +14,7 @@ from quorate.compute.tensors import Tensors, pack, unpack
 from quorate.learning.method import State
 from quorate.orchestrator.engine.core.actions import CheckRefinement
 from quorate.orchestrator.engine.core.facts import RefinementAnswered, RefinementBegun
-from quorate.orchestrator.engine.core.owners import counted_updates
+from quorate.orchestrator.engine.core.owners import counted_updates, stand_ins
 from quorate.orchestrator.engine.core.state import ATTEMPTS
 from quorate.orchestrator.engine.effects.aggregation import Aggregation
 from quorate.orchestrator.engine.effects.context import Context
@@ -58,6 +58,7 @@ class Refinement:
         group = closed.group
         counted = counted_updates(self.state, closed)
         replaced = self.aggregation.replaced(counted)
+        members = [update for update in counted if update not in replaced] + stand_ins(self.state, counted)
         merged = self._merge(closed).tensors[group]
         task = OpenTask(
             task_id=f"v{closed.version}-merge-{digest(canonical(closed.counted))[:12]}",
@@ -67,7 +68,7 @@ class Refinement:
             clients=(),
             asked_at=at,
             started_at=at if self.state.rules.is_instant else None,
-            inputs=self._inputs(merged, [update for update in counted if update not in replaced]),
+            inputs=self._inputs(merged, group, members),
         )
         refining = Refining(
             group=group, counted=closed.counted, without=closed.without, task_id=task.task_id, merged=task.inputs[MODEL]
@@ -156,16 +157,15 @@ class Refinement:
             self.merged[closed.group] = self.state.version, merged
         return merged
 
-    def _inputs(self, merged: Tensors, counted: list[Accepted]) -> dict[str, BlobRef]:
-        """The merged model, and the counted updates with the models that they began from.
+    def _inputs(self, merged: Tensors, group: str, members: list[Accepted]) -> dict[str, BlobRef]:
+        """The merged model, and the updates in it with the models that they began from.
 
         For a method that `ensembles` also, under `others/<group>/`, the last updates of clients in other groups.
         """
         data = pack(merged)
         stored = put_once(self.blobs, keys.merged_model(self.state.commit.run, digest(data)), data)
-        inputs = {MODEL: stored, **self._updates(counted)}
+        inputs = {MODEL: stored, **self._updates(members)}
         if self.plan.method.traits.ensembles:
-            group = counted[0].group
             latest = self.state.latest.values()
             for other in sorted({a.group for a in latest} - {group}):
                 inputs |= self._updates([a for a in latest if a.group == other], f"others/{other}/")

@@ -45,7 +45,9 @@ class FedDF(SeveralAdapters, LocalMethod):
     )
     deviations = (
         "owners train adapters of a frozen CLIP instead of whole networks",
-        "the adapters have rounds of their own, so the models of owners with another adapter may be a round older",
+        "the adapters have rounds of their own, so owners with another adapter teach with their latest model, also if "
+        "they are slow or dead",
+        "the latest model of a slow owner stays in the mean and among the teachers of its own adapter",
         "the best student is the one that agrees best with the ensemble on held-back public images; the released code "
         "uses labelled validation images at the server",
         "only the linear head and the gate on standardised features train with SGD; other adapters take AdamW",

@@ -55,7 +55,8 @@ class PerAda(PenalisedTraining):
         "released code uses a labelled validation set at the server",
         "the pull has no factor 1/2, like the released code",
         "in the unit `step`, the pull has the weight 0.1 pull / lr, and is applied after each step",
-        "late updates are discounted, but all teachers have equal weight, whichever version they started from",
+        "the latest model of a slow owner stays in the mean and among the teachers, which all have equal weight",
+        "a slow owner's short task takes a part of the steps of both adapters",
         "with privacy, the personal adapter gets no noise, so sites keep its scores",
     )
     profile = MethodProfile(
@@ -98,7 +99,8 @@ class PerAda(PenalisedTraining):
         unit = self.penalty_unit(client.setting)
         pull = Proximal(incoming, 2 * self.params.pull * (PULL_RATE if unit == "step" else 1), unit)
         recipe = self.recipe_for(client.setting)
-        loss = fit(own, client.train, self.cautious_recipe(client.setting), client.generator("personal"), pull)
+        cautious = self.cautious_recipe(client.setting)
+        loss = fit(own, client.train, cautious, client.generator("personal"), pull, steps=client.steps)
         sent = local_update(client, self.restore(client.setting, client.group, client.incoming), recipe)
         metrics = sent.metrics | ({"personal_loss": loss} if math.isfinite(loss) and not client.noise else {})
         return replace(sent, metrics=metrics, private=cloned(own.state_dict()))
