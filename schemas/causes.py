@@ -130,8 +130,8 @@ WorkerCause = Literal[
 """The causes that a worker may give."""
 
 Rejection = Literal[
-    "absent", "corrupt", "counted", "dtypes", "first update", "implausible", "key holder", "moved", "names",
-    "no update", "norm", "not finite", "other client", "privacy budget", "private state", "run over", "shapes",
+    "absent", "corrupt", "counted", "dtypes", "earlier stage", "first update", "implausible", "key holder", "moved",
+    "names", "no update", "norm", "not finite", "other client", "privacy budget", "private state", "run over", "shapes",
     "started anew", "sum restarted", "too large", "too stale", "unreadable", "weight",
 ]  # fmt: skip
 """The codes of why an update does not count. People read them as they are."""

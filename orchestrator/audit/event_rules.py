@@ -227,9 +227,9 @@ class History:
 
     def _rejected(self, event: Event) -> None:
         key = _key(event)
-        may_be_void = event.facts["cause"] in ("moved", "first update", "sum restarted", "started anew")
-        if may_be_void and (update := self.pending.pop(key, None)):
-            self._set_fate(key, "rejected")  # accepted, but its group, the joint start or the running sum has ended
+        voiding = ("moved", "first update", "earlier stage", "sum restarted", "started anew")
+        if event.facts["cause"] in voiding and (update := self.pending.pop(key, None)):
+            self._set_fate(key, "rejected")  # accepted, but its group, its stage or the running sum has ended
             self.voided |= {key[1]} if update.at == self.version - 1 else set()
         elif key in self.fates or key[0] not in self.tasks:  # a client that the task did not ask has no effect
             self._becomes(key, "rejected")

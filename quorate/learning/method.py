@@ -213,7 +213,8 @@ class Merged:
     """What `refine` gets.
 
     base: the version before the merge. setting: classes, texts and experiment. group: the name of the variant.
-    model: the merged model. members: the models of the owners whose updates were merged, in owner order.
+    model: the merged model. members: the models of the owners whose updates were merged, in owner order. With
+    `rounds.keep_latest`, they include the latest ones of slow owners. has_late_members: one has an older base.
     public: raw features of the public images, float32 (N, D), without labels; N is 0 if the experiment names none.
     others: for each other variant, the last counted model of each of its owners, if the method `ensembles`.
     files: the public images, in the order of `public`.
@@ -227,6 +228,7 @@ class Merged:
     public: torch.Tensor
     others: Mapping[str, tuple[Tensors, ...]] = field(default_factory=dict)
     files: tuple[Path, ...] = ()
+    has_late_members: bool = False
 
     def generator(self, purpose: str) -> torch.Generator:
         """A generator for one purpose. It gives this merge the same numbers on every worker and in every attempt."""
@@ -371,6 +373,11 @@ class Method(Plugin, ABC):
     def begins_with_moments(self) -> bool:
         """Whether round 1 only averages moments of the features."""
         return self.traits.probes
+
+    @property
+    def preparing_rounds(self) -> int:
+        """How many rounds train something else than the later ones. No update of them counts after their end."""
+        return 0
 
     @property
     def weights_owners_equally(self) -> bool:

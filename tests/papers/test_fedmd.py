@@ -10,6 +10,7 @@ import torch
 from quorate.compute.tensors import fingerprint, unpack
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.plugins import load
+from quorate.learning.local_steps import LocalSteps
 from quorate.learning.method import Merged, State
 from quorate.learning.methods.fedmd import KIND, FedMD
 from quorate.orchestrator.aggregators.mean import Mean
@@ -82,10 +83,10 @@ def test_a_client_that_agrees_already_learns_nothing_and_another_comes_nearer() 
         before = fingerprint(model.state_dict())
         with torch.no_grad():
             scores = model(x)
-        method.digest(model, x, scores, torch.Generator())
+        method.digest(model, x, scores, torch.Generator(), LocalSteps())
         assert fingerprint(model.state_dict()) == before
         other = scores + torch.randn(scores.shape, generator=torch.Generator().manual_seed(2))
-        method.digest(model, x, other, torch.Generator())
+        method.digest(model, x, other, torch.Generator(), LocalSteps())
         with torch.no_grad():
             assert (model(x) - other).abs().mean() < (scores - other).abs().mean()
 

@@ -478,10 +478,11 @@ class Worker:
             return tuple(on_device(model, chosen) for model in sent)
 
         groups = sorted({name.split("/")[1] for name in task.inputs if name.startswith("others/")})
+        bases = {name for name in task.inputs if name.startswith("base/")}
         merged = Merged(
             base=task.base, setting=setting.to(chosen), group=task.group, model=on_device(model, chosen),
             members=models(""), public=public.to(chosen), others={g: models(f"others/{g}/") for g in groups},
-            files=files,
+            files=files, has_late_members=bases != {f"base/{task.base}"},
         )  # fmt: skip
         uploaded, _ = self._blobs.upload(task.outputs["model"], pack(method.refine(merged)))
         return TaskOutput(outputs={"model": uploaded}, encodes=encodes, device=chosen)

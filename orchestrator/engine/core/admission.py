@@ -7,6 +7,7 @@ from quorate.schemas.run_records import OpenTask
 
 TOO_LATE = Rejected(reason="first update", detail="after version 1 the masks of the others would not hide it")
 HEAD_IS_FITTED = Rejected(reason="first update", detail="it holds only moments, and their round is over")
+STAGE_IS_OVER = Rejected(reason="earlier stage", detail="it belongs to the rounds that have prepared the training")
 STARTED_ANEW = Rejected(reason="started anew", detail="it belongs to the early model")
 
 
@@ -33,16 +34,28 @@ def rejection(state: RunState, task: OpenTask, result: ClientResult) -> Rejected
         return Rejected(reason="counted", detail=f"{client} has counted for version {task.base}")
     if state.has_moved(task, client):
         return Rejected(reason="moved", detail=f"{client} is not in {task.group} any more")
+    return _too_late(state, task) or _out_of_step(state, task, result) or _against_protection(state, client)
+
+
+def _too_late(state: RunState, task: OpenTask) -> Rejected | None:
     if has_moments(state, task) and task.base != state.version:
         return HEAD_IS_FITTED
+    if is_of_earlier_stage(state, task.base):
+        return STAGE_IS_OVER
     if state.lag(task) > state.spec.max_staleness:
         return Rejected(reason="too stale", detail=f"lags more than {state.spec.max_staleness} versions")
-    return _out_of_step(state, task, result) or _against_protection(state, client)
+    return None
 
 
 def has_moments(state: RunState, task: OpenTask) -> bool:
     """Whether the update of a task holds the moments of its features."""
     return 0 <= task.base - state.first_version < state.rules.moment_rounds
+
+
+def is_of_earlier_stage(state: RunState, base: int) -> bool:
+    """Whether the method has ended its preparation since this version."""
+    is_preparing = state.rules.is_preparing
+    return is_preparing(base - state.first_version) and not is_preparing(state.version - state.first_version)
 
 
 def _out_of_step(state: RunState, task: OpenTask, result: ClientResult) -> Rejected | None:

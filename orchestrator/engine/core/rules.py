@@ -60,6 +60,7 @@ class Rules:
     is_incremental: bool = False  # each update changes a running sum, so it must count exactly once
     begins_with_moments: bool = False  # the first rounds only take the moments of the features
     opening_rounds: int = 0  # of `model.standardise`; only a run with noisy steps has several
+    preparing_rounds: int = 0  # they follow the opening, and their updates mean nothing to later rounds
     ensembles: bool = False  # other groups go on while a worker refines the model of one
     keeps_latest: bool = False  # the run needs each client's last counted update
     has_moving_averages: bool = False  # so a stand-in has a part in how far the model moves
@@ -68,6 +69,10 @@ class Rules:
     def moment_rounds(self) -> int:
         """How many rounds only take moments."""
         return max(1, self.opening_rounds) if self.begins_with_moments else 0
+
+    def is_preparing(self, rounds_done: int) -> bool:
+        """Whether the method's preparation still lasts after so many rounds."""
+        return self.preparing_rounds > 0 and rounds_done < self.opening_rounds + self.preparing_rounds
 
     @property
     def sites(self) -> tuple[str, ...]:

@@ -23,6 +23,7 @@ def rules_of(plan: Plan, run: str, simulator: Simulator, *, is_instant: bool) ->
         is_incremental=traits.incremental,
         begins_with_moments=plan.method.begins_with_moments,
         opening_rounds=plan.method.rounds if isinstance(plan.method, Opening) else 0,
+        preparing_rounds=plan.method.preparing_rounds,
         ensembles=traits.ensembles,
         keeps_latest=plan.aggregator.recalls or traits.ensembles or plan.experiment.rounds.keep_latest,
         has_moving_averages=bool(plan.moving_averages),

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from quorate.learning.method import State
 from quorate.orchestrator.engine.core import facts, owners
-from quorate.orchestrator.engine.core.admission import HEAD_IS_FITTED, STARTED_ANEW
+from quorate.orchestrator.engine.core.admission import HEAD_IS_FITTED, STAGE_IS_OVER, STARTED_ANEW, is_of_earlier_stage
 from quorate.orchestrator.engine.core.facts import Fact
 from quorate.orchestrator.engine.effects.admission import Admission
 from quorate.orchestrator.engine.effects.aggregation import Aggregation
@@ -175,6 +175,8 @@ class Versions:
         state = self.state
         if 0 < state.version - state.first_version <= state.rules.moment_rounds:
             yield facts.Voided(state.roster.sites, HEAD_IS_FITTED, at)
+        if is_of_earlier_stage(state, state.version - 1):
+            yield facts.Voided(state.roster.sites, STAGE_IS_OVER, at)
         if state.rules.is_incremental and state.version == state.last_version:
             warn_of_unheard(self.context, at)
         yield facts.Outdated(at)

@@ -3,6 +3,8 @@
 import copy
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from functools import partial
+from itertools import chain
 from typing import Annotated
 
 import torch
@@ -13,6 +15,7 @@ from torch.nn import functional
 from quorate.compute.device import within_memory
 from quorate.compute.tensors import Tensors, cloned
 from quorate.data import packed_images
+from quorate.learning.local_steps import Batches, LocalSteps
 from quorate.learning.method import Client, Merged, Method, State, Traits, Update, first_generator
 from quorate.learning.methods._adapters_of_clients import AdaptersOfClients, SeveralAdapters
 from quorate.learning.optimiser import Adam
@@ -36,7 +39,8 @@ class FedMD(SeveralAdapters):
     In each task an owner first trains towards the mean scores of the last round (digest), then on its own images
     (revisit), and sends its scores for new public images (`public`). A worker draws these anew for every round and
     sends them as features, so that no owner needs the public data set. If an adapter trains inside the image tower or
-    on another backbone, the images are sent as pixels instead.
+    on another backbone, the images are sent as pixels instead. While an owner is late, the images stay the same, so
+    that its latest scores count in every mean.
     """
 
     when = (
@@ -56,7 +60,10 @@ class FedMD(SeveralAdapters):
         "owners train adapters of a frozen CLIP, which start from zero-shot instead of from a training on "
         "labelled public images",
         "an owner digests the scores of the last round in the task in which it sends its next ones",
-        "scores that arrive after their round has closed are not aggregated",
+        "the paper waits for all owners and draws new public images for every round; here a draw lasts while an owner "
+        "is late, and the mean has that owner's latest scores for it",
+        "an owner that joins late digests the newest scores before it first trains on its own images",
+        "a slow owner's short task takes a part of the steps of digest and revisit, but scores all public images",
         "the shared model, with which held-out owners are evaluated, stays zero-shot",
         "with privacy, an owner's own adapter takes noisy steps too, because its scores leave the owner",
     )
@@ -135,7 +142,7 @@ class FedMD(SeveralAdapters):
         return replace(super().init(setting), assignment=dict.fromkeys(self.params.by_client(), ALL))
 
     def form(self, model: Tensors) -> Tensors:
-        """The scores, and the round that they are for."""
+        """The scores, and the `round` of the images that they are for."""
         return {name: model[name] for name in ("scores", "round")}
 
     # --- the client
@@ -145,11 +152,12 @@ class FedMD(SeveralAdapters):
         name, incoming = self.params.adapter_of(client.name), client.incoming
         kind, own = self.kinds[name], self._own(client.setting, client.private, name)
         recipe = kind.cautious_recipe(client.setting)
-        if client.base > 1:  # version 1 brings the first images, and version 2 their scores
-            self.digest(own, self._inputs(client, "learnt"), incoming["scores"], client.generator("digest"))
+        if self.params.digest_epochs and incoming["learnt"].any():
+            learnt = self._inputs(client, "learnt")
+            self.digest(own, learnt, incoming["scores"], client.generator("digest"), client.steps)
         epochs = recipe.epochs if client.private else max(recipe.epochs, self.params.first_epochs)
         revisit = recipe.model_copy(update={"epochs": epochs})
-        loss = fit(own, client.train, revisit, client.generator("batches"), noise=client.noise)
+        loss = fit(own, client.train, revisit, client.generator("batches"), steps=client.steps, noise=client.noise)
         with torch.no_grad():
             drawn = self._inputs(client, "drawn")
             parts = (drawn,) if kind.traits.cached else torch.split(drawn, recipe.batch)
@@ -167,16 +175,20 @@ class FedMD(SeveralAdapters):
         images = packed_images.unpack(sent, features.backbone)
         return (features.backbone.encode_images(images) if self.traits.cached else images).to(sent.device)
 
-    def digest(self, model: nn.Module, x: torch.Tensor, scores: torch.Tensor, order: torch.Generator) -> None:
+    def digest(
+        self, model: nn.Module, x: torch.Tensor, scores: torch.Tensor, order: torch.Generator, steps: LocalSteps
+    ) -> None:
         """Train the model towards the scores for these public images."""
-        p = self.params
-        optimiser = Adam(model.parameters(), lr=p.digest_lr)
+        optimiser = Adam(model.parameters(), lr=self.params.digest_lr)
         batch_loss = TargetLoss(model, functional.l1_loss)
-        for _ in range(p.digest_epochs):
-            for chosen in torch.split(torch.randperm(len(x), generator=order), p.digest_batch):
-                optimiser.zero_grad()
-                batch_loss.backward(x[chosen], scores[chosen])
-                optimiser.step()
+        for chosen in chain.from_iterable(steps.choose(partial(self._digest_epochs, len(x)), order)):
+            optimiser.zero_grad()
+            batch_loss.backward(x[chosen], scores[chosen])
+            optimiser.step()
+
+    def _digest_epochs(self, images: int, order: torch.Generator) -> Iterator[Batches]:
+        for _ in range(self.params.digest_epochs):
+            yield list(torch.split(torch.randperm(images, generator=order), self.params.digest_batch))
 
     def personal(self, setting: Setting, group: str, incoming: Tensors, private: Tensors) -> nn.Module:
         """The client's own adapter; zero-shot for clients that have not trained."""
@@ -193,7 +205,7 @@ class FedMD(SeveralAdapters):
     # --- the server
 
     def fold(self, aggregator: Aggregator, state: State, group: str) -> Fold:
-        """The plain mean of the scores of this round."""
+        """The plain mean of the scores for the drawn images."""
         return MeanScores(state.tensors[group])
 
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
@@ -203,12 +215,15 @@ class FedMD(SeveralAdapters):
         return replace(state, tensors={ALL: model | learnt})
 
     def refines(self, version: int) -> bool:
-        """Every version gets new public images."""
+        """Every version may get new public images."""
         return True
 
     def refine(self, merged: Merged) -> Tensors:
-        """Draw the public images of the next round. If there are too few, some are drawn several times."""
-        if not len(merged.public):
+        """Draw the public images of the next round. If there are too few, some are drawn several times.
+
+        Beside a late owner the images stay, because new ones would be replaced before it has scored them.
+        """
+        if not len(merged.public) or (merged.has_late_members and merged.model["drawn"].any()):
             return merged.model
         order = torch.randperm(len(merged.public), generator=merged.generator("images"))
         chosen = order.repeat(-(-self.params.images // len(order)))[: self.params.images]
@@ -221,8 +236,8 @@ class FedMD(SeveralAdapters):
 class Exchange(nn.Module):
     """What clients get: public images, as features or pixels of the given shape, and mean scores.
 
-    drawn (N, D): to be scored in this round, whose number is `round`. learnt (N, D): those of the last round, with
-    their mean scores (N, K); all 0 before there are any.
+    drawn (N, D): to be scored in this round. round: the version that first had them. learnt (N, D): those of the last
+    round, with their mean scores (N, K); all 0 before there are any.
     """
 
     def __init__(self, setting: Setting, images: int, shape: tuple[int, ...]) -> None:
@@ -238,18 +253,19 @@ class Exchange(nn.Module):
 
 
 class MeanScores(Fold):
-    """The mean of the clients' scores for the images of the open round; empty if there are none."""
+    """The mean of each client's latest scores for the images of the open round; empty if there are none."""
 
     def __init__(self, model: Tensors) -> None:
         self.round, self.drawn = float(model["round"]), bool(model["drawn"].any())
-        self.sum, self.count = torch.zeros_like(model["scores"], dtype=torch.float64), 0
+        self.scores: Tensors = {}
 
     def add(self, client: str, update: Tensors, weight: float, discount: float) -> None:
-        """Count the scores of one client, unless they are for the images of an earlier round."""
+        """Count the scores of one client, unless they are for other images."""
         if self.drawn and float(update["round"]) == self.round:
-            self.sum += update["scores"].double()
-            self.count += 1
+            self.scores[client] = update["scores"]
 
     def result(self) -> Tensors:
         """`scores`, or nothing."""
-        return {"scores": (self.sum / self.count).float()} if self.count else {}
+        if not self.scores:
+            return {}
+        return {"scores": torch.stack(list(self.scores.values())).double().mean(dim=0).float()}

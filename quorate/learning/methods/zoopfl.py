@@ -3,6 +3,7 @@
 import math
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
+from itertools import chain
 from typing import Annotated, Literal, cast
 
 import torch
@@ -13,6 +14,7 @@ from torch.nn import functional
 from quorate.compute.tensors import Tensors
 from quorate.data.encoding.lazy_images import in_batches
 from quorate.learning.conditioning import caution
+from quorate.learning.local_steps import Batches
 from quorate.learning.method import Client, Examples, Method, State, Traits, Update
 from quorate.learning.methods._black_box import BUILT_IN, Querying, black_box
 from quorate.learning.setting import Setting
@@ -63,7 +65,10 @@ class ZooPFL(Method):
         "what the auto-encoder cannot reconstruct is added to its output, unless `keep_detail` is false",
         "by default the black box is only CLIP's last step, on cached features; `black_box: clip` is the whole model",
         "while the auto-encoder is trained, the embedding is the mean code of a batch; afterwards it starts from 0",
-        "a late update from that stage still changes the encoder, but never the frozen decoder",
+        "that stage does not wait for a slow or late owner, and its updates do not count afterwards; such an owner "
+        "begins with the embedding 0 and the identity as its output map, like all others",
+        "the latest encoder of a slow owner stays in the mean; its short task takes a part of the zeroth-order steps, "
+        "but trains the output map on all images",
     )
     profile = MethodProfile(
         standardised_params={"lr": 1e-3, "epochs": 3, "estimator": "random"},
@@ -135,6 +140,11 @@ class ZooPFL(Method):
         if "://" not in p.black_box:
             yield from unused(p, "timeout_s", "retries", because="black_box is not a URL")
 
+    @property
+    def preparing_rounds(self) -> int:
+        """Those of the auto-encoder."""
+        return self.params.pretrain_versions
+
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The shared model around the black box."""
         return Surgery(setting, self.params, generator)
@@ -167,7 +177,8 @@ class ZooPFL(Method):
         if self._pretrains(client.incoming):
             loss, metrics = math.nan, {"reconstruction": self._pretrain(model.shared, client)}
         else:
-            self._train_inputs(model, client)
+            with client.steps.stretching(model):
+                self._train_inputs(model, client)
             loss, metrics = self._train_outputs(model, client), {}
         changed = {name: t - client.incoming[name] for name, t in self.form(model.shared.state_dict()).items()}
         update = make_update(client, Recipe(), changed, loss=loss, validation=validation)
@@ -193,9 +204,12 @@ class ZooPFL(Method):
         return float(model["pretrained"]) < self.params.pretrain_versions
 
     def _batches(self, client: Client, epochs: int) -> Iterator[torch.Tensor]:
-        order = client.generator("batches")
-        for _ in range(epochs):
-            yield from batches(len(client.train), Recipe(batch=self.params.batch), order)
+        """Those of so many epochs, or the portion of a short task."""
+
+        def draw(order: torch.Generator) -> Iterator[Batches]:
+            return (list(batches(len(client.train), Recipe(batch=self.params.batch), order)) for _ in range(epochs))
+
+        return chain.from_iterable(client.steps.choose(draw, client.generator("batches")))
 
     def _pretrain(self, shared: "Surgery", client: Client) -> float:
         rows = torch.cat([as_rows(x) for x in in_batches(client.train.x)])
