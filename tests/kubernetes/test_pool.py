@@ -153,9 +153,8 @@ def test_workers_with_gpus_and_claims_train_on_images_that_stay_as_they_are(pool
     (pool.folder / "pool.yaml").write_text(guide.block(having="tolerations"))
     upgrade = guide.block(having="quorate init /data").replace("init /data", "init /data --backbone tiny")
     has_gpus = pool.gpus() >= 2
-    pool.type(
-        upgrade, variable("QUORATE_DEVICE", "auto") if has_gpus else "--set=workers.gpus=0"
-    )  # they may be made up
+    any_device = variable("QUORATE_DEVICE", "auto")  # the GPUs of a cluster for tests may be made up
+    pool.type(upgrade, any_device if has_gpus else "--set=workers.gpus=0")
     workers = pool.await_workers(2)
     pool.type(guide.block(having="submit /dev/stdin --name"))
 
