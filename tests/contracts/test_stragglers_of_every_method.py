@@ -74,13 +74,6 @@ def assert_south_is_in_the_result(run, method, south):
         assert ran.outcome.commit.assignment[SOUTH] in ran.outcome.tensors
 
 
-def assert_goes_on_beside_a_slow_site(run, method):
-    ran = run(method, "slow")
-    assert_waits_only_at_the_end(ran)
-    assert ran.seconds <= 0.75 * run(method, "awaited").seconds
-    assert_south_is_in_the_result(run, method, "slow")
-
-
 def assert_takes_in_a_late_site(run, method, south):
     first = run(method, south).events("closed")[0]
     assert first.at < LATEST_S and not counted([first], SOUTH), "the rounds have not begun without south"
@@ -89,7 +82,12 @@ def assert_takes_in_a_late_site(run, method, south):
 
 @pytest.mark.parametrize("method", EVERY_METHOD)
 def test_the_others_go_on_beside_a_slow_site_which_still_contributes(method, run):
-    assert_goes_on_beside_a_slow_site(run, method)
+    ran = run(method, "slow")
+    assert_waits_only_at_the_end(ran)
+    synchronous, rounds = run(method, "awaited"), ran.experiment.rounds
+    converges_at_once = rounds.tolerance and synchronous.outcome.report.version <= rounds.min_updates
+    assert ran.seconds <= (1 if converges_at_once else 0.75) * synchronous.seconds
+    assert_south_is_in_the_result(run, method, "slow")
 
 
 @pytest.mark.parametrize("method", EVERY_METHOD)

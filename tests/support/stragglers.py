@@ -162,12 +162,15 @@ class Trials:
         return read(document, "r", {})
 
     def _data(self, folder: Path, site: str, experiment: Experiment, *, shift: bool) -> Data:
-        """A table of the site's images. shift: each gets the label or caption of the next colour."""
+        """A table of the site's images. shift: each gets the label or caption of the next colour.
+
+        Captions name a wrong colour anyway. Otherwise `cca` could not beat zero-shot, and would deliver that.
+        """
         colours = sorted(COLOURS)
         has_captions = experiment.objective == "captions"
         rows = ["path,split,caption" if has_captions else "path,split,label"]
         for file in sorted((self.root / "images" / site).glob("*/*.png")):
-            colour = colours[(colours.index(file.parent.name) + shift) % len(colours)]
+            colour = colours[(colours.index(file.parent.name) + has_captions + shift) % len(colours)]
             text = f"{colour} {site} {file.stem}" if has_captions else colour
             rows.append(f"{file},{SPLIT[int(file.stem)]},{text}")
         (folder / f"{site}.csv").write_text("\n".join(rows) + "\n")
