@@ -271,6 +271,9 @@ def test_the_page_asks_for_no_more_labels_while_it_computes_the_accuracy(page, f
 
 
 FRENCH_2 = {"key": "é", "code": "Digit2"}
+CZECH_1 = {"key": "+", "code": "Digit1"}
+GERMAN_SLASH = {"key": "/", "code": "Digit7", "shiftKey": True}
+GERMAN_BRACE = {"key": "{", "code": "Digit7", "modifierAltGraph": True}
 RUSSIAN_B = {"key": "и", "code": "KeyB"}
 
 
@@ -294,6 +297,19 @@ def test_each_class_has_keys_on_any_keyboard_and_can_be_found_by_name(page, fold
         given[press(page, *start, *classes[-1], "Enter")] = classes[-1]
         assert saved_answers(page, folder) == given
         assert len(set(page.locator("#classes kbd").all_inner_texts())) == len(classes)
+
+
+def test_the_row_of_digits_answers_and_the_signs_above_it_do_not(page, folder):
+    with served(folder, [f"c{i}" for i in range(1, 10)]) as server:
+        page.goto(server.url)
+        given = {seen(page): "c1"}
+        page.evaluate(KEYS, [CZECH_1])
+        given[seen(page)] = "c2"
+        page.evaluate(KEYS, [{"key": "2", "code": "Digit2", "shiftKey": True}])  # French and Czech
+        seen(page)
+        page.evaluate(KEYS, [GERMAN_BRACE, GERMAN_SLASH])
+        expect(page.locator("#find")).to_be_focused()
+        assert saved_answers(page, folder) == given
 
 
 ATTEMPTS = """async ([url, image]) => {

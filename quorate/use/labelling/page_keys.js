@@ -12,13 +12,17 @@ export function codesOf(classes) {
   return own.map((code) => code ?? take(free.values().next().value));
 }
 
-/** The name of a key. Digits need no Shift on a French keyboard, and keys of other scripts count as their Latin ones. */
-export function keyOf({ key, code }) {
-  if (/^[0-9a-z+]$/i.test(key)) return key.toUpperCase();
-  const isCharacter = key.length === 1;
-  const digit = /^Digit(\d)$/.exec(code);
+/**
+ * The name of a key. Digits need no Shift on a French or Czech keyboard, and keys of other scripts count as their Latin
+ * ones. A sign that takes Shift or AltGr is meant as that sign, like the German slash above the 7.
+ */
+export function keyOf(event) {
+  const { key, code, shiftKey } = event;
+  if (/^[0-9a-z]$/i.test(key)) return key.toUpperCase();
+  if (key.length > 1 || event.getModifierState("AltGraph")) return key;
+  const digit = !shiftKey && /^Digit(\d)$/.exec(code);
   const letter = /^\p{L}$/u.test(key) && /^Key([A-Z])$/.exec(code);
-  return (isCharacter && (digit || letter)?.[1]) || key;
+  return (digit || letter)?.[1] ?? key;
 }
 
 /** The numbers of the classes that fit a text: the exact name first, then the number, beginnings, and the rest. */
