@@ -141,7 +141,7 @@ def connect_stream(settings: Settings, clock: Clock, notify: Notify = ignore) ->
 def connect_worker(settings: Settings, site: str | None) -> tuple[StreamWriter, StateStore]:
     """As `connect_stream`, for a worker. From now on this process uses the proxy and the CA of the settings."""
     proxy.use(settings.proxy)
-    tls.trust(settings.ca)
+    tls.trust(settings.ca, pinned=site is not None)
     first = worker_key(site)
     if first is None or settings.state.startswith("file:"):
         return connect_stream(settings, WallClock())

@@ -13,17 +13,34 @@ HINT = "SSL_CERT_FILE may name the file of its CA"
 _RENEW = "if the clock is right, the server's operator must renew the certificate"
 
 _ca: str | None = None
+_is_pinned = False
 
 
-def trust(ca: str) -> None:
-    """Trust this CA (PEM) on all further connections to Redis and S3, and on no others. Empty: the system's."""
-    global _ca  # noqa: PLW0603
-    _ca = ca or None
+def trust(ca: str, *, pinned: bool = False) -> None:
+    """Trust this CA (PEM) on all further connections to Redis and S3, and on no others. Empty: only the system's.
+
+    pinned: trust it in place of the system's CAs, and not beside them.
+    """
+    global _ca, _is_pinned
+    _ca, _is_pinned = ca or None, pinned
 
 
 def trusted() -> str | None:
     """The CA that `trust` has set."""
     return _ca
+
+
+def is_pinned() -> bool:
+    """Whether that CA replaces those of the system."""
+    return _is_pinned and _ca is not None
+
+
+def trusting_context() -> ssl.SSLContext:
+    """A client's context that trusts what `trust` has set."""
+    made = ssl.create_default_context(cadata=_ca)
+    if _ca and not _is_pinned:
+        made.load_default_certs()
+    return made
 
 
 @lru_cache(maxsize=1)  # a worker reads its settings for every task

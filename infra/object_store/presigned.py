@@ -17,7 +17,7 @@ import urllib3
 from urllib3.connection import HTTPConnection, HTTPSConnection
 
 from quorate.infra.network.proxy import proxy_error, tunnel
-from quorate.infra.network.tls import certificate_error, trusted
+from quorate.infra.network.tls import certificate_error, trusting_context
 from quorate.schemas.causes import KEY_EXPIRED
 from quorate.schemas.errors import (
     BlobCorrupt,
@@ -216,7 +216,7 @@ class _Connection(HTTPConnection):
 
 class _TlsConnection(HTTPSConnection, _Connection):
     def connect(self) -> None:
-        self.ca_cert_data = trusted()
+        self.ssl_context = trusting_context()
         super().connect()
 
 

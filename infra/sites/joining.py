@@ -53,7 +53,7 @@ def stored_credentials(path: Path = CREDENTIALS) -> Invitation | None:
 
 def check_connection(credentials: Invitation) -> None:
     """Reach Redis and the S3 as a worker would. Raises StoreUnavailable, and ConfigError if waiting cannot help."""
-    tls.trust(credentials.ca)
+    tls.trust(credentials.ca, pinned=True)
     if not _is_accepted(credentials):
         why = f"it was used elsewhere or withdrawn, or {credentials.site} was removed"
         hint = advise(
@@ -71,7 +71,7 @@ def check_connection(credentials: Invitation) -> None:
 def own_credentials(invitation: Invitation, path: Path = CREDENTIALS) -> Invitation | None:
     """The credentials for which this invitation was exchanged here; None if it was not. Raises as check_connection."""
     if _stored_for(invitation, path) is None and (draft := _stored_for(invitation, _draft(path))):
-        tls.trust(invitation.ca)
+        tls.trust(invitation.ca, pinned=True)
         if _is_accepted(draft):  # the last attempt was interrupted just after the exchange
             _draft(path).replace(path)
     return _stored_for(invitation, path)

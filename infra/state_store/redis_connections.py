@@ -74,6 +74,14 @@ class TlsConnection(redis.SSLConnection, Connection):
         self.ca_data = tls.trusted() or self.ca_data
         return super()._connect()  # type: ignore[no-untyped-call,no-any-return]
 
+    def _wrap_socket_with_ssl(self, sock: socket.socket) -> socket.socket:
+        """The library always trusts the system's CAs too. That is right unless one CA is pinned."""
+        if not tls.is_pinned() or self.certfile or self.ca_certs or self.ca_path:  # a URL's own files come first
+            return super()._wrap_socket_with_ssl(sock)  # type: ignore[no-untyped-call,no-any-return]
+        context = tls.trusting_context()
+        context.check_hostname = self.check_hostname
+        return context.wrap_socket(sock, server_hostname=self.host)
+
 
 PROXIED: dict[type, type[Connection]] = {redis.Connection: Connection, redis.SSLConnection: TlsConnection}
 """What replaces each of the library's classes."""

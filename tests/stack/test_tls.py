@@ -9,11 +9,12 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
+from urllib3.exceptions import HTTPError
 
 from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.local.local_servers import S3, Redis
 from quorate.infra.object_store import presigned
-from quorate.infra.runtime import connect, connect_blobs
+from quorate.infra.runtime import connect, connect_blobs, connect_worker
 from quorate.infra.settings import Settings
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
@@ -114,6 +115,31 @@ def test_a_worker_whose_grant_leads_to_nobody_it_trusts_says_so(
     presigned.pool().clear()  # an earlier test has left a connection that it trusted
     with pytest.raises(BlobUnavailable, match=UNTRUSTED):
         presigned.get(grant, 10)
+
+
+def reach(border: Border, server: str, site: str | None, ca: Path) -> None:
+    """Connect as a worker with this CA. Only `server` has TLS."""
+    mixed = border.plain.model_copy(update={"ca": ca.read_text().partition("-----END PRIVATE KEY-----")[2]})
+    if server == "redis":
+        mixed = mixed.model_copy(update={"state": border.settings.state})
+    connect_worker(mixed, site)
+    if server == "s3":
+        (pool := presigned.pool(retries=0)).clear()
+        pool.request("GET", border.env["QUORATE_BLOBS"])
+
+
+@pytest.mark.parametrize("server", ["redis", "s3"])
+def test_the_pool_trusts_its_ca_beside_those_of_the_system_and_a_site_trusts_its_ca_alone(
+    border: Border, server: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("quorate.infra.network.tls._ca", None)  # so that it is reset
+    monkeypatch.setenv("SSL_CERT_FILE", str(border.other))
+    reach(border, server, None, border.certificate)
+    reach(border, server, "north", border.certificate)
+    monkeypatch.setenv("SSL_CERT_FILE", str(border.certificate))
+    reach(border, server, None, border.other)
+    with pytest.raises((SettingsError, HTTPError), match=r"self.signed certificate"):
+        reach(border, server, "north", border.other)
 
 
 def test_a_worker_that_does_not_trust_its_redis_leaves_with_one_line(
