@@ -37,6 +37,7 @@ from tornado.routing import URLSpec
 from tornado.template import Loader, Template
 
 from quorate.infra import flower_settings
+from quorate.infra.network.listening import BOTH_FAMILIES
 from quorate.infra.queues.bus import ORCHESTRATOR
 from quorate.schemas.errors import ConfigError, QuorateError
 
@@ -95,6 +96,8 @@ def _apply_options(apply: Callable[..., None], *arguments: Any) -> None:
         raise ConfigError(f"Celery Flower: {e}", hint="write its options like --port=5556") from None
     flower_settings.check(options.as_dict())
     options.url_prefix = (options.url_prefix or "").strip("/")
+    if options.address == BOTH_FAMILIES:
+        options.address = ""  # Tornado's name for them; on `::` it would refuse IPv4
 
 
 class TaskStates:

@@ -1,4 +1,4 @@
-"""The certificate of the gateway: one from a private CA, or the user's own."""
+"""The certificate of the gateway, from a private CA or the user's own, and that of the parts of a store."""
 
 import contextlib
 import ipaddress
@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
@@ -44,8 +45,19 @@ def private_certificate(ca_file: Path, host: str) -> tuple[bytes, str]:
     return certificate.public_bytes(PEM) + _pem(key), ca.public_bytes(PEM).decode()
 
 
+def shared_certificate(host: str) -> bytes:
+    """A new self-signed certificate with its key, as PEM, by which the parts of one program know each other."""
+    key, name = ec.generate_private_key(ec.SECP256R1()), _name("Quorate store")
+    names = x509.SubjectAlternativeName([_alternative_name(host)])
+    certificate = _builder(name, name, key).add_extension(names, critical=False).sign(key, hashes.SHA256())
+    return certificate.public_bytes(PEM) + _pem(key)
+
+
 def own_certificate(certificate: Path, key: Path | None) -> tuple[bytes, str]:
-    """The same from the user's files. The CA is the last certificate if that is self-signed, and otherwise empty."""
+    """The same from the user's files. The CA is the last certificate if that is self-signed, and otherwise empty.
+
+    A `ca.crt` beside the certificate completes the chain, because cert-manager keeps the root there.
+    """
     try:
         text = read_whole(certificate, MAX_BYTES)
         secret = read_whole(key, MAX_BYTES) if key else text
@@ -61,8 +73,28 @@ def own_certificate(certificate: Path, key: Path | None) -> tuple[bytes, str]:
     except (ValueError, TypeError):
         hint = "name a PEM file without a passphrase with --key"
         raise ConfigError(f"{key or certificate} holds no readable private key", hint=hint) from None
+    chain = _completed(chain, certificate.with_name("ca.crt"))
     ca = chain[-1].public_bytes(PEM).decode() if chain[-1].issuer == chain[-1].subject else ""
     return b"".join(link.public_bytes(PEM) for link in chain) + _pem(private), ca
+
+
+def _completed(chain: list[x509.Certificate], file: Path) -> list[x509.Certificate]:
+    """The chain with those of its issuers that the file has. The file may be missing, empty, or about other servers."""
+    try:
+        others = x509.load_pem_x509_certificates(read_whole(file, MAX_BYTES))
+    except (OSError, ValueError):
+        return chain
+    while issuers := [other for other in others if other not in chain and _has_issued(other, chain[-1])]:
+        chain = [*chain, issuers[0]]
+    return chain
+
+
+def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except (ValueError, TypeError, InvalidSignature):
+        return False
+    return certificate.issuer != certificate.subject  # a root ends the chain, even if its CA has renewed it
 
 
 def check_certificate(file: Path, host: str, ca: str) -> None:
@@ -77,7 +109,7 @@ def check_certificate(file: Path, host: str, ca: str) -> None:
     if why := _refusal(client, server, host):
         if (end := end_of(read_whole(file, 2 * MAX_BYTES))) < datetime.now(UTC):
             raise ConfigError(f"the certificate {validity(end)}", hint=RENEW)
-        hint = f"it must name {host}; append its chain to the file, with your own CA last"
+        hint = f"it must name {host}; append its chain to the file, with your own CA last or in ca.crt beside it"
         raise ConfigError(f"sites would not trust the certificate: {why}", hint=hint)
     client.verify_flags |= ssl.VERIFY_X509_STRICT  # the default from Python 3.13 on, whichever runs here
     if why := _refusal(client, server, host):

@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 
 from quorate.infra.disk.files import write_whole
 from quorate.infra.local.local_servers import installed
+from quorate.infra.network.listening import BOTH_FAMILIES, bindable
 from quorate.infra.network.redis_urls import sentinels_of
 from quorate.infra.sites._moves import move_to
 from quorate.infra.sites.address import HostPort, PublicAddress
@@ -39,7 +40,7 @@ defaults
   timeout client 1h
   timeout server 1h
 frontend sites
-  bind {listen.host}:{listen.port} ssl crt server.pem
+  bind {listen.host}:{listen.port}{families} ssl crt server.pem
   stick-table type ipv6 size 10k expire 1m store conn_cur
   tcp-request connection track-sc0 src
   tcp-request connection reject if {{ sc0_conn_cur gt 1000 }}
@@ -96,7 +97,7 @@ resolvers docker
 
 @dataclass(frozen=True)
 class Gateway:
-    """keys: the folder of keys. listen: by default the public port of all IPv4 addresses, or IPv6 if `public` is one.
+    """keys: the folder of keys. listen: by default the public port of all IPv4 addresses, and IPv6 if `public` is one.
 
     certificate, key: the user's; without them a private CA signs one.
     """
@@ -115,7 +116,8 @@ class Gateway:
     @property
     def bound(self) -> HostPort:
         """Where it listens."""
-        return self.listen or HostPort("::" if ":" in self.public.host else "0.0.0.0", self.public.port)
+        host, port = self.listen or (BOTH_FAMILIES if ":" in self.public.host else "0.0.0.0", self.public.port)
+        return HostPort(bindable(host), port)
 
     def prepare(self) -> PublicAddress:
         """Check that it can start, write its certificate, and note its address for invitations. Raises ConfigError."""
@@ -149,6 +151,7 @@ class Gateway:
         lookups = {"redis_lookup": _lookup(redis.host), "s3_lookup": _lookup(s3.host)}
         lookups["resolvers"] = RESOLVERS if any(lookups.values()) else ""
         lookups["control"] = f"\n  stats socket '{control}' level admin" if control else ""
+        lookups["families"] = " v4v6" if self.bound.host == BOTH_FAMILIES else ""
         text = CONFIGURATION.format(listen=self.bound, redis=redis, s3=s3, bucket=bucket, health=HEALTH, **lookups)
         self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_whole(self.folder / "haproxy.cfg", text.encode())
@@ -193,8 +196,9 @@ def _lookup(host: str, etc: Path = Path("/etc")) -> str:
 
 
 def _check_port(address: HostPort) -> None:
+    family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
     try:
-        socket.create_server(address, family=socket.AF_INET6 if ":" in address.host else socket.AF_INET).close()
+        socket.create_server(address, family=family, dualstack_ipv6=address.host == BOTH_FAMILIES).close()
     except OSError as e:
         hints = {errno.EACCES: "ports below 1024 need root: name another, as in HOST:8443"}
         hint = hints.get(e.errno or 0, "name another port, or another address with --listen")

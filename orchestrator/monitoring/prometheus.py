@@ -14,6 +14,7 @@ from prometheus_client import CollectorRegistry, Histogram, ProcessCollector, di
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from quorate.infra.disk.files import os_errors
+from quorate.infra.network.listening import bindable
 from quorate.orchestrator.monitoring.actions import Action, actions
 from quorate.orchestrator.monitoring.time_left import versions_after
 from quorate.schemas import events
@@ -310,7 +311,7 @@ def serve(metrics: Metrics | CollectorRegistry, address: tuple[str, int], settin
     disable_created_metrics()  # type: ignore[no-untyped-call]
     hint = "name a free port of this machine"
     with os_errors(SettingsError, f"QUORATE_{setting}: cannot listen on {host}:{port}", hint=hint):
-        server, thread = start_http_server(port, host, registry=registry)
+        server, thread = start_http_server(port, bindable(host), registry=registry)
     try:
         yield
     finally:

@@ -28,7 +28,7 @@ _KNOWN_KEY = f"warning: anybody can guess the access key {ACCESS_KEY}; use a ran
 
 gateway_options: Callable[[F], F] = together(
     click.option("--public", metavar="HOST[:PORT]", help="Let sites connect to this address with TLS (port 443)."),
-    click.option("--listen", metavar="IP[:PORT]", help="Listen here, not on the public port of all addresses."),
+    click.option("--listen", metavar="IP[:PORT]", help="Listen here, not on all of IPv4. [::] adds all of IPv6."),
     click.option("--certificate", type=PEM, help="Your own certificate and its chain, instead of a private CA."),
     click.option("--key", type=PEM, help="The key of --certificate, if it is in another file."),
 )

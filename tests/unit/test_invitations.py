@@ -62,6 +62,18 @@ def test_the_private_ca_stays_and_its_certificate_names_one_host(tmp_path: Path,
         check_certificate(tmp_path / "server", "earlier.example", ca)
 
 
+def test_a_ca_beside_the_certificate_completes_its_chain_only_if_it_is_the_issuer(tmp_path: Path) -> None:
+    pem, ca = private_certificate(tmp_path / "ca", "hub.example")
+    _, other = private_certificate(tmp_path / "other", "hub.example")  # it has the same name
+    (tmp_path / "tls.crt").write_bytes(pem)
+    for beside, found in {"": "", other: "", other + ca: ca, ca + ca: ca}.items():
+        (tmp_path / "ca.crt").write_text(beside)
+        served, of_invitations = own_certificate(tmp_path / "tls.crt", None)
+        assert (of_invitations, served.count(b"BEGIN CERTIFICATE")) == (found, 2 if found else 1)
+    write_whole(tmp_path / "server", served)
+    check_certificate(tmp_path / "server", "hub.example", ca)
+
+
 def test_the_users_certificate_needs_its_key_and_its_ca(tmp_path: Path) -> None:
     pem, ca = private_certificate(tmp_path / "ca", "hub.example")
     certificate, key = pem.split(b"-----\n-----")
