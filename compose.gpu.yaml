@@ -12,6 +12,8 @@ services:
         PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.11-slim-bookworm}
         TORCH_BUILD: ${GPU_TORCH_BUILD:-cuda}
         TORCH_REQUIREMENTS: ${TORCH_REQUIREMENTS:-}
+    environment:
+      QUORATE_DEVICE: ${QUORATE_DEVICE:-cuda} # it stops if it can use no GPU
     deploy:
       replicas: 1
       resources:

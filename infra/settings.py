@@ -113,8 +113,10 @@ def _address(value: str) -> str:
 
 def _device(value: str) -> str:
     device = value.strip().lower() or "auto"
-    if device not in ("auto", "cpu"):
-        raise ValueError("must be cpu, or auto for a GPU if there is one; CUDA_VISIBLE_DEVICES selects among GPUs")
+    if device not in ("auto", "cpu", "cuda"):
+        raise ValueError(
+            "must be cpu, cuda, or auto for a GPU if there is one; CUDA_VISIBLE_DEVICES selects among GPUs"
+        )
     return device
 
 
@@ -168,13 +170,13 @@ class Settings(BaseSettings):
     tensorboard: a folder for TensorBoard, in which each run has a folder of its name; empty: none.
     mlflow: the tracking URI of an MLflow to which runs are logged; empty: none.
     key_holder: the address of the key holder, for secure aggregation; `site:NAME` if it has joined by invitation.
-    ca: the certificate (PEM) of the CA that a worker trusts for Redis and S3, and for nothing else.
+    ca: a CA (PEM) for a worker's Redis and S3. The pool adds it to the system's, a site trusts no other.
     keys: the folder with the keys of the loop. worker_key: that of a worker. With them, messages are signed.
     proxy: the HTTP proxy through which a worker reaches Redis and S3. It may contain a password.
     weights: the folder with the copies that `quorate weights` writes. A backbone that is there is not downloaded.
     patience_s: seconds that the loop waits for a server that does not answer.
     serve_token: the secret that clients of `quorate serve` must send.
-    device: `cpu` keeps all work of this process off the GPUs; `auto` uses a GPU if there is one.
+    device: `cpu` keeps this process off the GPUs; `cuda` stops it if it can use none; `auto` uses one if it can.
     worker_gpu: a worker uses only the GPU with this number, modulo the count of visible GPUs; None: all.
     heartbeat: a file that a worker or the relay touches every two seconds while it is connected, for health checks.
     commands: how this host calls `quorate`, for the commands in messages; see `terminal/host_commands.py`.
@@ -360,8 +362,28 @@ def touch_heartbeat() -> None:
 
 def forces_cpu() -> bool:
     """Whether QUORATE_DEVICE is `cpu`. Raises SettingsError, but not for a mistake in another setting."""
+    return _current_device() == "cpu"
+
+
+def needs_gpu() -> bool:
+    """Whether QUORATE_DEVICE is `cuda`. Raises as `forces_cpu`."""
+    return _current_device() == "cuda"
+
+
+def require_gpu() -> None:
+    """Set QUORATE_DEVICE to `cuda`, for this process and those that it starts."""
+    os.environ[f"{PREFIX}DEVICE"] = "cuda"
+
+
+def unusable_gpu(why: str) -> SettingsError:
+    """The error that stops a process which needs a GPU. why: what is wrong with it, if that is known."""
+    hint = "check the driver with `nvidia-smi`, or set QUORATE_DEVICE=cpu to work without a GPU"
+    return SettingsError(f"this process was given a GPU, but cannot use it: {why or 'none is visible'}", hint=hint)
+
+
+def _current_device() -> str:
     try:
-        return _device(_current_value("device") or "") == "cpu"
+        return _device(_current_value("device") or "")
     except ValueError as e:
         raise SettingsError(f"{PREFIX}DEVICE: {e}") from None
 

@@ -29,7 +29,7 @@ from quorate.infra.libraries import loading_torch
 from quorate.infra.local.forked_process import FORKS
 from quorate.infra.queues.bus import TaskFailed, queue, stopped
 from quorate.infra.runtime import connect_worker, worker_key
-from quorate.infra.settings import forces_cpu, read
+from quorate.infra.settings import forces_cpu, needs_gpu, read, require_gpu, unusable_gpu
 from quorate.infra.sites.events import EventWriter
 from quorate.infra.state_store.state import StateStore, site_beat
 from quorate.infra.state_store.stream import StreamWriter
@@ -65,6 +65,8 @@ FILLING_CACHES = ("loading the backbone", "encoding images")
 DEVICES = Path("/dev")
 CARDS = ("nvidia[0-9]*", "dxg", "kfd")
 """Device files of NVIDIA's GPUs, of GPUs under Windows (WSL), and of AMD's."""
+NO_CARD = ("", "-1", "none", "void", "NoDevFiles")
+"""The values with which CUDA_VISIBLE_DEVICES and NVIDIA_VISIBLE_DEVICES name no GPU."""
 
 log = structlog.get_logger()
 
@@ -369,17 +371,19 @@ def load() -> None:
 
 
 def visible_gpus() -> tuple[str, ...]:
-    """A value of CUDA_VISIBLE_DEVICES for each usable GPU. Another process finds them: this one never loads CUDA."""
-    cards = [path for pattern in CARDS for path in DEVICES.glob(pattern)]
-    if not cards or forces_cpu():
+    """A value of CUDA_VISIBLE_DEVICES for each usable GPU. Raises SettingsError if one was given, and none works.
+
+    A GPU is given by QUORATE_DEVICE=cuda, or by the variable in which Docker, Kubernetes, Slurm or a user names a card.
+    The worker's processes then never change to the CPU either. A card that is merely there obliges to nothing.
+    """
+    if forces_cpu():
         return ()
-    with warn_if_slow("still loading torch to find the GPUs: is this disk slow?"):
-        program = [sys.executable, "-m", "quorate.compute.device"]
-        result = subprocess.run(program, capture_output=True, check=False, encoding="utf-8")
-    try:
-        count, problem = json.loads(result.stdout.splitlines()[-1])
-    except (ValueError, IndexError):
-        count, problem = 0, (result.stderr.strip().splitlines() or [f"torch ended with {result.returncode}"])[-1]
+    cards = [path for pattern in CARDS for path in DEVICES.glob(pattern)]
+    if cards and os.environ.get("CUDA_VISIBLE_DEVICES", os.environ.get("NVIDIA_VISIBLE_DEVICES", "")) not in NO_CARD:
+        require_gpu()
+    count, problem = _probed_gpus() if cards else (0, "")
+    if needs_gpu() and (problem or not count):
+        raise unusable_gpu(problem)
     if problem:
         number = count or len(cards)
         log.warning(f"{number} GPU{'s' if number > 1 else ''}, not used: {problem}")
@@ -388,6 +392,18 @@ def visible_gpus() -> tuple[str, ...]:
     if any(name.startswith("MIG-") for name in named):  # a process sees only one of them, so the count is wrong
         return tuple(named)
     return tuple(named[:count]) if named else tuple(str(n) for n in range(count))
+
+
+def _probed_gpus() -> tuple[int, str]:
+    """How many GPUs torch sees, and why it cannot use them. Another process asks it: this one never loads CUDA."""
+    with warn_if_slow("still loading torch to find the GPUs: is this disk slow?"):
+        program = [sys.executable, "-m", "quorate.compute.device"]
+        result = subprocess.run(program, capture_output=True, check=False, encoding="utf-8")
+    try:
+        count, problem = json.loads(result.stdout.splitlines()[-1])
+    except (ValueError, IndexError):
+        return 0, (result.stderr.strip().splitlines() or [f"torch ended with {result.returncode}"])[-1]
+    return count, problem
 
 
 @contextlib.contextmanager

@@ -22,7 +22,7 @@ from torch.nn.attention import SDPBackend, sdpa_kernel
 from quorate.compute import self_test
 from quorate.compute.gpu_errors import first_line, gpu_failure, lacks_memory, may_lack_memory
 from quorate.infra import activity
-from quorate.infra.settings import forces_cpu, read
+from quorate.infra.settings import forces_cpu, needs_gpu, read, unusable_gpu
 from quorate.schemas.advice import Command, Flag, advise
 
 CPU = torch.device("cpu")
@@ -63,7 +63,7 @@ def best() -> torch.device:
 def tested() -> tuple[torch.device, DeviceProblem | None]:
     """The device that this process uses: the best one, or the CPU with the reason why not the best one.
 
-    With QUORATE_DEVICE=cpu it is the CPU, and no GPU is touched.
+    With QUORATE_DEVICE=cpu it is the CPU, and no GPU is touched. With `cuda`, any other device raises SettingsError.
     """
     if forces_cpu():
         return CPU, None
@@ -75,13 +75,18 @@ def tested() -> tuple[torch.device, DeviceProblem | None]:
     else:
         count, why = cuda_gpus()
         problem = DeviceProblem(why, broken=False) if why and (count or _needs_cuda_build()) else None
+    if needs_gpu() and (problem or device.type != "cuda"):
+        raise unusable_gpu(problem.why if problem else cuda_gpus()[1])
     return (CPU, problem) if problem else (device, None)
 
 
 def give_up(error: BaseException) -> bool:
-    """If the GPU has caused the error, let `tested` choose the CPU until `try_again`. Returns whether it has."""
+    """If the GPU has caused the error, let `tested` choose the CPU until `try_again`. Returns whether it has.
+
+    A process that needs its GPU keeps it.
+    """
     why = gpu_failure(error)
-    if not why or tested()[0] == CPU:
+    if not why or needs_gpu() or tested()[0] == CPU:
         return False
     log.error(
         "the GPU has failed, so this process goes on with the CPU",

@@ -135,6 +135,7 @@ def test_the_file_for_gpus_gives_them_to_every_site(two_owners: None, monkeypatc
     for name in (f"site-{PAUSED.lower()}", f"site-{HEALTHY.lower()}"):
         with_gpus[name].pop("build", None)
         assert with_gpus[name]["environment"].pop("QUORATE_WORKER_GPU").isdecimal()
+        plain[name]["environment"]["QUORATE_DEVICE"] = os.environ.get("QUORATE_DEVICE") or "cuda"
         assert with_gpus[name] == plain[name] | {key: worker[key] for key in ("deploy", "image")}
     assert with_gpus["worker"]["deploy"]["replicas"] == 0
 

@@ -68,7 +68,8 @@ def test_a_library_that_aborts_ends_only_the_search_for_gpus(
     (tmp_path / "sitecustomize.py").write_text(ONE_CARD.format(trial=trial))
     monkeypatch.setattr(celery_worker, "DEVICES", tmp_path)
     monkeypatch.setenv("PYTHONPATH", f"{tmp_path}:{ROOT}")
-    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "0")
+    for name in ("CUDA_VISIBLE_DEVICES", "NVIDIA_VISIBLE_DEVICES"):  # with a card that they name, it would stop
+        monkeypatch.delenv(name, raising=False)
     with capture_logs() as lines:
         assert celery_worker.visible_gpus() == gpus
     assert gpus or lines[-1]["event"] == "1 GPU, not used: no libcudnn"

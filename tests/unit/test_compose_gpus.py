@@ -24,7 +24,8 @@ def service(name, *files):
 
 
 @pytest.mark.parametrize("name", ["site", "serve"])
-def test_a_site_and_a_server_get_the_gpus_and_the_image_of_a_worker_and_keep_all_else(name):
+def test_a_site_and_a_server_get_the_gpus_and_the_image_of_a_worker_and_keep_all_else(name, monkeypatch):
+    monkeypatch.delenv("QUORATE_DEVICE", raising=False)
     if not shutil.which("docker") or compose("version").returncode:
         pytest.skip("needs Docker Compose")
     worker = service("worker", "compose.yaml", "compose.gpu.yaml")
@@ -34,6 +35,8 @@ def test_a_site_and_a_server_get_the_gpus_and_the_image_of_a_worker_and_keep_all
         ["gpu"]
     ]
     assert with_gpu["image"] == worker["image"]
+    assert (worker["environment"]["QUORATE_DEVICE"], plain["environment"]["QUORATE_DEVICE"]) == ("cuda", "auto")
+    plain["environment"]["QUORATE_DEVICE"] = "cuda"
     assert with_gpu == plain | {key: with_gpu[key] for key in ("deploy", "image", "build")}
 
 
