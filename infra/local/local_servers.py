@@ -1,8 +1,8 @@
 """Starts Valkey and an S3 as child processes on this machine, for `quorate up`, tests and benchmarks.
 
 Programs on PATH come first, then those beside this Python (conda, `make servers`), then those of the extra `local`.
-Other machines cannot reach the servers: Valkey listens on a unix socket, the S3 on loopback with telemetry off. The
-caller has to stop them.
+Other machines cannot reach the servers: Valkey listens on a unix socket, the S3 on loopback with telemetry off.
+Other users of this machine need the keys: see `weed_security.py`. The caller has to stop the servers.
 
 According to MinIO's advisories, conda-forge's build lets anybody who knows the access key write objects without the
 secret. Every presigned URL shows that key, so sites know it, but strangers must not be able to guess it.
@@ -29,7 +29,9 @@ from quorate.infra.disk.file_status import exists
 from quorate.infra.disk.files import write_whole
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.free_ports import free_port, free_ports
+from quorate.infra.local.weed_security import require_certificate
 from quorate.infra.local.weed_volumes import RunningWeed, repair_volumes
+from quorate.infra.network.listening import BOTH_FAMILIES
 from quorate.infra.network.server_readiness import Notify, ignore
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError
@@ -194,7 +196,8 @@ def _start_weed(folder: Path, port: int | None, identities: str, fds: Sequence[i
         shutil.rmtree(earlier)
     running = RunningWeed(program=program.absolute(), master=master, filer=filer, started=time.time())
     write_whole(folder / WEED_FILE, canonical(running))
-    command: list[str | Path] = [program, "-logtostderr=true"]  # or it keeps more logs in the temporary folder
+    require_certificate(folder)
+    command: list[str | Path] = [program.absolute(), "-logtostderr=true"]  # or it also logs to the temporary folder
     command += ["server", f"-dir={data.absolute()}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1"]
     command += ["-s3", f"-s3.port={s3}", f"-s3.config={config.absolute()}", "-s3.iam=false", "-s3.port.iceberg=0"]
     command += ["-filer", f"-filer.port={filer}", "-disableHttp"]  # the filer's pages would ask for no password
@@ -203,7 +206,7 @@ def _start_weed(folder: Path, port: int | None, identities: str, fds: Sequence[i
     command += [f"-master.port.grpc={master + 10_000}"]
     command += [f"-volume.port={volume}", "-volume.preStopSeconds=0"]
     command += ["-volume.max=0", "-master.volumeSizeLimitMB=128"]  # as many small volumes as the disk has room for
-    child = start("s3", [*command, *_understood(program, "-s3.port.lance=0")], folder, fds=fds)
+    child = start("s3", [*command, *_understood(program, "-s3.port.lance=0")], folder, fds=fds, cwd=folder)
     child.stops_within_s = _WEED_STOPS_WITHIN_S
     child.leftovers = [folder / WEED_FILE, *_weed_sockets(s3=s3, master=master, volume=volume, filer=filer)]
     return s3, child, "healthz"
@@ -227,7 +230,7 @@ def answers(url: str) -> bool:
 def listens(host: str, port: int) -> bool:
     """Whether a server of this machine accepts connections at the address to which it is bound."""
     try:
-        socket.create_connection(({"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host), port), 1.0).close()
+        socket.create_connection(("127.0.0.1" if host in ("0.0.0.0", BOTH_FAMILIES) else host, port), 1.0).close()
     except OSError:
         return False
     return True

@@ -66,7 +66,7 @@ def erase_deleted(data: Path, weed: RunningWeed, *, has_writers: bool, now: floa
     volumes = {int(file.stem.rpartition("_")[2]): file for file in matching(data, f"{BUCKET}_*.dat")}
     if not volumes:
         return
-    with weed_shell(weed.program, weed.master, weed.filer) as shell:
+    with weed_shell(weed, data.parent) as shell:
         is_marked = _mark_orphans(shell, set(volumes), now, safe)
         for number, file in volumes.items():
             _compact(shell, number, file)
@@ -203,14 +203,15 @@ def _id_at(volume: BinaryIO, offset: int) -> int:
 
 
 @contextmanager
-def weed_shell(program: Path, master: int, filer: int) -> Iterator[Shell]:
-    """A shell that holds the lock for maintenance. master, filer: ports of loopback. Raises StoreError, OSError."""
-    command = [str(program), "-logtostderr=true", "shell", f"-master=127.0.0.1:{master}", f"-filer=127.0.0.1:{filer}"]
+def weed_shell(weed: RunningWeed, folder: Path) -> Iterator[Shell]:
+    """A shell that holds the lock for maintenance. folder: has the store's certificate. Raises StoreError, OSError."""
+    command = [str(weed.program), "-logtostderr=true", "shell"]
+    command += [f"-master=127.0.0.1:{weed.master}", f"-filer=127.0.0.1:{weed.filer}"]
     with (
         tempfile.TemporaryDirectory(prefix="quorate-") as temporary,
         subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, bufsize=0,
-            env={**os.environ, "TMPDIR": temporary},
+            env={**os.environ, "TMPDIR": temporary}, cwd=folder,
         ) as process,
     ):  # fmt: skip
         try:

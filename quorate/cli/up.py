@@ -38,12 +38,13 @@ from quorate.infra.local.forked_process import FORKS, fork
 from quorate.infra.local.local_flower import USER, Flower
 from quorate.infra.local.local_servers import S3, Redis, listens, refuse_windows, start_redis, start_s3
 from quorate.infra.local.orphans import orphans_of, stop_orphans
+from quorate.infra.local.store_holes import refuse_known_holes
 from quorate.infra.settings import read
 from quorate.infra.site_access import FILE as ACCESS
 from quorate.infra.site_access import UP_FOLDER, SiteAccess, is_public, write_environment
 from quorate.infra.terminal.formatting import counted, print_lines, print_warning
 from quorate.infra.terminal.status_line import Status
-from quorate.schemas.advice import Command, Flag, advise
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import ConfigError
 from quorate.workers import celery_worker
 
@@ -52,15 +53,10 @@ READY_S = 900.0
 """Seconds until a worker must be ready. It imports torch first, which takes minutes from a slow disk."""
 INSPECTIONS = 3
 """How often Flower looks for the queue of a new site. It waits only a second for the answer of a busy relay."""
-_NO_FIXES = advise(
-    "warning: the object store is MinIO, which gets no more security fixes. Install SeaweedFS (`make servers`, "
-    "or `conda install -c conda-forge seaweedfs`), and start once with `{}`.",
-    Command("up", Flag("move-store")),
-)
 _EPILOG = """\
 It needs valkey-server or redis-server, and weed (SeaweedFS 4.17 or newer) or minio, on the PATH or beside Python.
-A new folder prefers SeaweedFS with --public, and otherwise MinIO. After each start of SeaweedFS, writes wait for up to
-15 seconds.
+--public needs SeaweedFS 4.34 or newer, or conda-forge's 4.18. Without it, a new folder prefers MinIO. After each start
+of SeaweedFS, writes wait for up to 15 seconds.
 
 While it runs with --public, other commands in this folder use its settings, unless you have set your own.
 
@@ -140,11 +136,14 @@ def up(
     refuse_windows("the stack")
     out, options = Console(), _remembered(given)
     FOLDER.mkdir(mode=0o700, parents=True, exist_ok=True)
+    FOLDER.chmod(0o700)  # a copy from a backup may be open to all, and the servers' files in it always are
     flower_port = local_flower.checked_port()
     with _exclusive(FOLDER, out) as lock, _stop_signal() as stopped, ExitStack() as cleanup:
         has_keys = sites or signed or options or is_public(FOLDER)
         if workers == 0 and not has_keys:
             raise ConfigError("with --workers 0 and no sites, nobody would work", hint="add --public or --site")
+        if "public" in options or is_public(FOLDER):
+            refuse_known_holes(FOLDER, moves=move_store)
         federation = Federation.prepare(FOLDER, sites, options) if has_keys else None
         if workers is None:
             with Status(out, "looking for GPUs"):
@@ -325,8 +324,6 @@ def _welcome(out: Console, stack: Stack, env: dict[str, str], flower: Flower) ->
         rows["Valkey"] = env["QUORATE_BUS"]
     width = max(map(len, rows))
     print_lines(out, "\n".join(f" {name:{width}}  {value}" for name, value in rows.items()))
-    if public and runs_on_minio(stack.folder):
-        print_lines(out, f"\n{_NO_FIXES}", wrap=out.is_terminal)
 
 
 def _next_steps(federation: Federation | None, sites: tuple[str, ...]) -> list[str]:

@@ -167,6 +167,17 @@ def test_the_workers_hold_no_storage_credentials(passwords: dict[str, str]) -> N
         assert "S3_SECRET" not in readable
 
 
+def test_the_servers_serve_nobody_without_keys_and_no_process_list_shows_one(passwords: dict[str, str]) -> None:
+    def answer(server: str, port: int, request: bytes) -> str:
+        ask = f"import socket; s = socket.create_connection({server, port}); s.send({request!r}); print(s.recv(99))"
+        return run("docker", "exec", containers("worker")[0], "python", "-c", ask)
+
+    assert " 403 " in answer("minio", 9000, b"GET /quorate HTTP/1.1\r\nHost: minio\r\n\r\n")
+    assert "-NOAUTH" in answer("redis", 6379, b"KEYS *\r\n")
+    shown = "".join(run("docker", "top", container) for container in compose("ps", "--quiet").split())
+    assert "valkey-server" in shown and not [name for name, value in passwords.items() if value in shown]
+
+
 def test_containers_are_confined_and_published_on_loopback_alone(report: dict[str, Any]) -> None:
     everything = inspected(compose("ps", "--all", "--quiet").split())
     assert len(everything) == len(LONG_RUNNING) + 2 + len(ONE_SHOT)  # there are three workers

@@ -1,9 +1,8 @@
 """Folders of earlier releases under a new access key, and their move from MinIO to SeaweedFS."""
 
 import json
-import os
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import chdir, contextmanager
 from pathlib import Path
 
 import pytest
@@ -13,8 +12,10 @@ from quorate.infra.local.free_ports import free_ports
 from quorate.infra.local.local_servers import minio, start_s3, weed
 from quorate.infra.object_store.s3_blobs import S3Blobs
 from quorate.infra.site_access import read_environment
-from quorate.schemas.errors import BlobError, SettingsError
+from quorate.schemas.errors import BlobError, ConfigError, SettingsError
+from tests.stack.listeners import listeners
 from tests.stack.servers import needed, needs_haproxy
+from tests.support.site_federation import command
 from tests.support.up_process import said, up
 
 pytestmark = pytest.mark.stack
@@ -66,33 +67,25 @@ def of_minio(tmp_path: Path) -> Path:
     return folder
 
 
-def listening(pid: int) -> set[str]:
-    """The addresses at which a process accepts TCP connections, as the kernel writes them."""
-    own = set()
-    for link in Path(f"/proc/{pid}/fd").iterdir():
-        with suppress(FileNotFoundError):  # it has closed that one meanwhile
-            own.add(os.readlink(link))
-    rows = [line.split() for name in ("tcp", "tcp6") for line in Path(f"/proc/net/{name}").read_text().splitlines()]
-    return {row[1].partition(":")[0] for row in rows if row[3] == "0A" and f"socket:[{row[9]}]" in own}
-
-
-def test_a_coordinator_keeps_minio_with_a_warning_until_its_store_is_moved(of_minio: Path, tmp_path: Path) -> None:
+def test_a_coordinator_on_minio_is_refused_until_its_store_is_moved(of_minio: Path, tmp_path: Path) -> None:
     needs_haproxy()
     redis_port, s3_port, port = free_ports(3)
-    earlier = {"redis_port": redis_port, "s3_port": s3_port, "password": "earlier", "s3_secret": SECRET}
+    earlier = {"redis_port": redis_port, "s3_port": s3_port, "password": "the password of Valkey", "s3_secret": SECRET}
     (of_minio / "access.json").write_text(json.dumps(earlier | {"public": f"127.0.0.1:{port}", "listen": "127.0.0.1"}))
-    with up(tmp_path, "--workers", "0"):
-        env = read_environment(of_minio / "env")
-        assert "MinIO, which gets no more security fixes" in said(tmp_path) and not (of_minio / "s3").exists()
-        assert_whole_under_the_new_key_only(env["QUORATE_BLOBS"], env["QUORATE_S3_ACCESS_KEY"])
+    with chdir(tmp_path):
+        refused = command("up").exception
+    assert isinstance(refused, ConfigError) and "--move-store" in refused.hint and not (of_minio / "s3").exists()
     with up(tmp_path, "--workers", "0", "--move-store"):
         assert "copied 3 objects to SeaweedFS" in said(tmp_path)
         assert "warning" not in said(tmp_path)
-        assert read_environment(of_minio / "env") == env
+        env = read_environment(of_minio / "env")
+        assert (env["QUORATE_BLOBS"], env["QUORATE_S3_SECRET_KEY"]) == (f"http://127.0.0.1:{s3_port}/quorate", SECRET)
         assert_whole_under_the_new_key_only(env["QUORATE_BLOBS"], env["QUORATE_S3_ACCESS_KEY"])
         pids = dict(reversed(line.split()) for line in (of_minio / "pids").read_text().splitlines())
         assert Path(f"/proc/{pids['s3']}/comm").read_text() == "weed\n"
-        assert listening(int(pids["s3"])) == {"0100007F"}  # 127.0.0.1
+        assert {at[0] for at in listeners(int(pids["s3"])) if isinstance(at, tuple)} == {"127.0.0.1"}
+        shown = "".join(Path(f"/proc/{pid}/cmdline").read_text() for pid in pids.values())
+        assert not [key for key in (SECRET, env["QUORATE_S3_ACCESS_KEY"], "the password of Valkey") if key in shown]
         assert "redirected to leader" not in (of_minio / "s3.log").read_text()  # after that, it may spin on two cores
 
 
