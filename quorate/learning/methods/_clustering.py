@@ -3,6 +3,8 @@
 Imports scikit-learn only when needed, because that takes seconds.
 """
 
+from collections import Counter
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 import torch
@@ -117,6 +119,27 @@ def _k_means(rows: torch.Tensor, number: int) -> list[int]:
 def _renumber(labels: list[int]) -> list[int]:
     order = {label: n for n, label in enumerate(dict.fromkeys(labels))}
     return [order[label] for label in labels]
+
+
+def named(labels: Mapping[str, int], earlier: Mapping[str, str], pattern: str) -> dict[str, str]:
+    """The variant of each owner, from its cluster. earlier: the variants so far. pattern: such as `cohort-{}`.
+
+    A cluster keeps the name that most of its members have had, so that few owners move. The others get new numbers.
+    """
+    overlaps = Counter((label, earlier[owner]) for owner, label in labels.items() if owner in earlier)
+    names: dict[int, str] = {}
+    for (label, name), _ in overlaps.most_common():
+        if label not in names and name not in names.values():
+            names[label] = name
+    first = max(map(number_of, earlier.values()), default=-1) + 1
+    unnamed = sorted(set(labels.values()) - names.keys())
+    names |= {label: pattern.format(number) for number, label in enumerate(unnamed, first)}
+    return {owner: names[label] for owner, label in labels.items()}
+
+
+def number_of(variant: str) -> int:
+    """The number in a name from `named`."""
+    return int(variant.rpartition("-")[2])
 
 
 def by_silhouette(rows: torch.Tensor, number: int | None) -> list[int]:

@@ -13,7 +13,7 @@ from torch import nn
 
 from quorate.compute.tensors import Tensors, below, flatten, norm, unflatten
 from quorate.learning.method import Client, Collector, Examples, State, Traits, Update
-from quorate.learning.methods._clustering import by_silhouette
+from quorate.learning.methods._clustering import by_silhouette, named
 from quorate.learning.methods._local import LocalTraining, Training
 from quorate.learning.orchestrator_plugins import Aggregator, Fold
 from quorate.learning.privacy.noisy_gradient import NoisyGradient
@@ -36,8 +36,8 @@ class UserCentric(LocalTraining):
 
     In its first task an owner only computes the gradient g_i of the first model on all its images, and its noise
     sigma_i over random parts of them. Owner j then counts n_j exp(-|g_i - g_j|^2 / (2 sigma_i sigma_j)) for owner i,
-    where n_j is its number of images. These weights stay. With `streams`, owners whose weights are similar share a
-    model (a stream), so that the server sends fewer different ones.
+    where n_j is its number of images. These weights change only when an owner joins. With `streams`, owners whose
+    weights are similar share a model (a stream), so that the server sends fewer different ones.
     """
 
     when = (
@@ -58,9 +58,11 @@ class UserCentric(LocalTraining):
     deviations = (
         "owners train an adapter on a frozen CLIP instead of a whole network, unless the adapter is `tower`",
         "adapters other than the linear head are trained with AdamW instead of SGD",
-        "each stream has its own rounds, so its model may mix models of other streams that are one round older",
+        "each stream has its own rounds, and mixes the latest model of each owner; those of other streams may be a "
+        "round older, and a slow owner's several rounds",
         "a late model counts at the discount of `rounds.staleness` until its owner sends another one",
-        "an owner that joins later gets the stream whose weights are most similar to its own",
+        "the weights and streams are first found among the owners that answer in time, and anew when another one "
+        "does; a new stream starts from the mix of the latest models",
         "owners do not share streams by default; at most 20 are tried, and owners with equal weights share one",
         "with privacy, sigma comes from two noisy gradients on all images, and not from random parts",
     )
@@ -155,23 +157,25 @@ class UserCentric(LocalTraining):
         return state
 
     def _placed(self, state: State, probes: Tensors) -> State:
-        """Compute the weights with these clients, and give each a stream."""
+        """Compute the weights with these clients, and find the streams anew. A stream that remains keeps its model."""
         server = {PROBED + client: sent[:-1].float() for client, sent in probes.items()} | state.server
         clients = sorted(below(PROBED, server))
         weights = mixing(torch.stack([server[PROBED + client] for client in clients]))
-        known, tensors = dict(state.assignment), dict(state.tensors)
-        if not known:
-            asked = len(clients) if self.params.streams == "each" else self.params.streams
-            labels = by_silhouette(weights, None if asked == "auto" else asked)
-            known = {client: STREAM.format(n) for client, n in zip(clients, labels, strict=True)}
-            tensors |= {stream: tensors[ALL] for stream in known.values()}
-            log.info("streams found", clients=len(clients), streams=len(set(known.values())))
-        else:
-            rows = dict(zip(clients, weights, strict=True))
-            means = {s: torch.stack([rows[c] for c in known if known[c] == s]).mean(0) for s in set(known.values())}
-            for client in sorted(rows.keys() - known.keys()):
-                known[client] = min(sorted(means), key=lambda s: float((means[s] - rows[client]).norm()))
-        return State(tensors, server | {MIXING: weights.float()}, known)
+        asked = len(clients) if self.params.streams == "each" else self.params.streams
+        labels = by_silhouette(weights, None if asked == "auto" else asked)
+        streams = named(dict(zip(clients, labels, strict=True)), state.assignment, STREAM)
+        log.info("streams found", clients=len(clients), streams=len(set(labels)))
+        placed = State({ALL: state.tensors[ALL]}, server | {MIXING: weights.float()}, streams)
+        for stream, row in stream_weights(placed).items():
+            placed.tensors[stream] = state.tensors[stream] if stream in state.tensors else _first_model(placed, row)
+        return placed
+
+
+def _first_model(state: State, weights: Mapping[str, float]) -> Tensors:
+    """That of a new stream. Clients that have not trained count with the first model, so others' cannot take over."""
+    start = state.tensors[ALL]
+    trained = sum(weight for client, weight in weights.items() if TRAINED + client in state.server)
+    return {name: start[name].lerp(t, trained) for name, t in mixed(state, weights).items()}
 
 
 def _gradient_of(module: nn.Module, lr: float) -> Tensors:
