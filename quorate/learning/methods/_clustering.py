@@ -9,6 +9,11 @@ from dataclasses import dataclass
 
 import torch
 
+from quorate.compute.tensors import Tensors
+from quorate.learning.method import State
+
+NUMBERS = "variants/numbers"
+"""The server tensor that counts the variants so far. A new one must not get the name of one that is gone."""
 ROUNDED, SAME = 1e-14, 1e-20
 """A component whose squared length is below these shares, of the longest one's and of all rows', is rounding error."""
 MAX_DISTANCE = 2.0
@@ -121,20 +126,22 @@ def _renumber(labels: list[int]) -> list[int]:
     return [order[label] for label in labels]
 
 
-def named(labels: Mapping[str, int], earlier: Mapping[str, str], pattern: str) -> dict[str, str]:
-    """The variant of each owner, from its cluster. earlier: the variants so far. pattern: such as `cohort-{}`.
+def named(labels: Mapping[str, int], state: State, pattern: str) -> tuple[dict[str, str], Tensors]:
+    """The variant of each owner by its cluster, and what the server must keep. pattern: such as `cohort-{}`.
 
     A cluster keeps the name that most of its members have had, so that few owners move. The others get new numbers.
     """
+    earlier = state.assignment
     overlaps = Counter((label, earlier[owner]) for owner, label in labels.items() if owner in earlier)
     names: dict[int, str] = {}
     for (label, name), _ in overlaps.most_common():
         if label not in names and name not in names.values():
             names[label] = name
-    first = max(map(number_of, earlier.values()), default=-1) + 1
+    first = int(state.server.get(NUMBERS, len(set(earlier.values()))))
     unnamed = sorted(set(labels.values()) - names.keys())
     names |= {label: pattern.format(number) for number, label in enumerate(unnamed, first)}
-    return {owner: names[label] for owner, label in labels.items()}
+    variants = {owner: names[label] for owner, label in labels.items()}
+    return variants, {NUMBERS: torch.tensor(float(first + len(unnamed)))}
 
 
 def number_of(variant: str) -> int:

@@ -15,6 +15,7 @@ from quorate.learning.local import Fit
 from quorate.learning.method import Collector, State, Traits
 from quorate.learning.methods import _fedopt
 from quorate.learning.methods._clustering import (
+    NUMBERS,
     Basis,
     centres,
     cluster,
@@ -247,7 +248,7 @@ class ClusteringFold(Fold):
         `member/<client>`: the number of its cohort. `<cohort>/<name>`: the step and the losses.
         `aggregator/<cohort>/<name>`: what the aggregator keeps for the cohort's next fold. `cohorting/`: see BASIS.
         """
-        new = {client: flatten(update) for client, (update, *_) in self.updates.items()}
+        new = {client: flatten(update).float() for client, (update, *_) in self.updates.items()}
         cohorts, result = self._clustered(below(FIRST, self.state.server) | new)
         result |= prefixed(FIRST, new)
         result |= {UNUSED + client: torch.tensor(weighted[1:]) for client, weighted in self.updates.items()}
@@ -257,15 +258,15 @@ class ClusteringFold(Fold):
         return result
 
     def _clustered(self, updates: Tensors) -> tuple[dict[str, str], Tensors]:
-        """The cohort of each client, and what `NewcomerFold` needs. The order of their arrival does not matter."""
+        """The cohort of each client, and tensors for the server. The order of the clients' arrival does not matter."""
         clients = sorted(updates)
         rows = limit_outliers(torch.stack([updates[client] for client in clients]))
         basis, points = principal_components(rows, self.params.components)
         labels = cluster(points, self.params.cohorts, self.params.most)
-        cohorts = named(dict(zip(clients, labels, strict=True)), self.state.assignment, COHORT)
+        cohorts, kept = named(dict(zip(clients, labels, strict=True)), self.state, COHORT)
         numbers = _numbers(cohorts)
         ranks = [numbers.index(number_of(cohort)) for cohort in cohorts.values()]
-        return cohorts, {BASIS: basis.packed(), CENTRES: centres(points, ranks).float()}
+        return cohorts, kept | {BASIS: basis.packed(), CENTRES: centres(points, ranks).float()}
 
     def _folded(self, cohort: str, members: list[str]) -> Tensors:
         fold = CohortFold(self.aggregator.fold(), {})
@@ -297,7 +298,7 @@ def _regrouped(state: State, result: Tensors) -> State:
     for cohort in sorted(set(assignment.values())):
         tensors[cohort] = state.tensors[cohort if cohort in state.tensors else _origin(state, cohort, assignment)]
     server = omit(state.server, *(f"{gone}/" for gone in state.tensors.keys() - tensors.keys()))
-    server |= {name: t for name, t in result.items() if name.startswith((COHORTING, KEPT))}
+    server |= {name: t for name, t in result.items() if name.startswith((COHORTING, NUMBERS, KEPT))}
     return State(tensors, omit(server, FIRST, UNUSED) if len(assignment) > MOST_KEPT else server, assignment)
 
 
@@ -315,7 +316,7 @@ def _unused_updates(state: State, cohort: str) -> dict[str, Weighted]:
     for client in sorted(unused.keys() & set(_members_of(cohort, state.assignment))):
         step = flatten(first) + state.server[FIRST + client] - flatten(present)
         weight, discount = unused[client].tolist()
-        updates[client] = (unflatten(step, present), weight, discount)
+        updates[client] = (unflatten(step.float(), present), weight, discount)
     return updates
 
 

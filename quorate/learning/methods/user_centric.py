@@ -163,9 +163,9 @@ class UserCentric(LocalTraining):
         weights = mixing(torch.stack([server[PROBED + client] for client in clients]))
         asked = len(clients) if self.params.streams == "each" else self.params.streams
         labels = by_silhouette(weights, None if asked == "auto" else asked)
-        streams = named(dict(zip(clients, labels, strict=True)), state.assignment, STREAM)
+        streams, kept = named(dict(zip(clients, labels, strict=True)), state, STREAM)
         log.info("streams found", clients=len(clients), streams=len(set(labels)))
-        placed = State({ALL: state.tensors[ALL]}, server | {MIXING: weights.float()}, streams)
+        placed = State({ALL: state.tensors[ALL]}, server | kept | {MIXING: weights.float()}, streams)
         for stream, row in stream_weights(placed).items():
             placed.tensors[stream] = state.tensors[stream] if stream in state.tensors else _first_model(placed, row)
         return placed
