@@ -156,7 +156,7 @@ def _run(
         is_cleared = clearing.is_due(plan.experiment, final)
         has_personal_models = plan.method.has_personal_models  # at a site, the joint model would hide them
         if is_cleared:
-            is_needed = awaits_evaluation(commits, final, has_personal_models=has_personal_models)
+            is_needed = awaits_evaluation(plan.experiment, commits, final, has_personal_models=has_personal_models)
             clearing.clear(commits, plan.experiment, keeps_models=is_needed)
         again = (had_ended or is_cleared) and not has_personal_models
         send_to_absent_sites(plan.experiment, runtime, commits, final, again=again)

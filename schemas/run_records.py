@@ -10,7 +10,8 @@ from typing import Annotated, Any, Literal
 from pydantic import BeforeValidator, Field, NonNegativeInt, TypeAdapter
 
 from quorate.schemas.base import WIRE, Frozen, Name, Wire
-from quorate.schemas.messages import ALL, BlobRef, Description, Kind, Manifest, Portion
+from quorate.schemas.messages import ALL, VISITORS, BlobRef, Description, Kind, Manifest, Portion
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.migrations import causes as stored_causes
 from quorate.schemas.names import assigned
 from quorate.schemas.scores.class_scores import Predictions, named_score
@@ -312,6 +313,13 @@ class Commit(Frozen):
 def home(client: str, assignment: Mapping[str, str], groups: Collection[str]) -> str:
     """The group of one client."""
     return assigned(assignment, client) or (ALL if ALL in groups or not groups else min(groups))
+
+
+def variant_to_use(client: str, assignment: Mapping[str, str], groups: Collection[str], method: str) -> str:
+    """The variant with which a client is scored, and which it gets. One that never left an untrained `all` visits."""
+    group = home(client, assignment, groups)
+    is_untrained = group == ALL and VISITORS in groups and profile_of(method).averages_for_visitors
+    return VISITORS if is_untrained else group
 
 
 class Final(Frozen):

@@ -36,7 +36,7 @@ from quorate.schemas.from_events.visitors import VisitorsChoice
 from quorate.schemas.migrations import causes as stored_causes
 from quorate.schemas.migrations import exposures as stored_exposures
 from quorate.schemas.report import Report
-from quorate.schemas.run_records import Commit, Event, home
+from quorate.schemas.run_records import Commit, Event, variant_to_use
 from quorate.schemas.splits import SplitRecord
 
 if TYPE_CHECKING:
@@ -190,7 +190,8 @@ def _chosen_in(experiment: Mapping[str, Any]) -> dict[str, Any]:
 def _adapter(outcome: Outcome, experiment: Experiment, version: Version) -> bytes:
     """The file names the group of each client, unless there is one model for all. Its paths are the journal's."""
     descriptions = outcome.commit.descriptions if outcome.commit and len(version.tensors) > 1 else ()
-    groups = {c: home(c, version.assignment, version.tensors) for d in descriptions for c in d.clients}
+    clients = (client for description in descriptions for client in description.clients)
+    groups = {c: variant_to_use(c, version.assignment, version.tensors, experiment.method.name) for c in clients}
     stored, began = experiment.model_dump(mode="json"), first(outcome.events, StartedEvent).experiment
     if places_of(experiment, BACKBONE):
         stored["model"]["backbone"] = began["model"]["backbone"]

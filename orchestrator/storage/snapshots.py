@@ -25,7 +25,7 @@ from quorate.schemas.experiment import Setting
 from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.messages import ALL, OWN
-from quorate.schemas.run_records import Cleared, Commit, Event, home
+from quorate.schemas.run_records import Cleared, Commit, Event, variant_to_use
 from quorate.schemas.splits import SplitRecord
 
 if TYPE_CHECKING:
@@ -168,7 +168,9 @@ class StoredRun:
             return None
         events, final = [e for e in JournalReader().journal(commits) if e.event != "finished"], commits.final()
         events += self._early_scores(events, version)
-        groups = {name: home(name, commit.assignment, tensors) for d in commit.descriptions for name in d.clients}
+        method = first(events, StartedEvent).experiment["method"]["name"]
+        clients = (name for description in commit.descriptions for name in description.clients)
+        groups = {name: variant_to_use(name, commit.assignment, tensors, method) for name in clients}
         client = client and owner_id(client, groups)
         more = dict(self._personal_files(commit, events, client))
         own = {name: blob for name, blob in commit.private.items() if name == client}

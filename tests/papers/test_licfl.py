@@ -9,7 +9,7 @@ from quorate.compute.tensors import Tensors, fingerprint
 from quorate.infra.plugins import load
 from quorate.learning.method import State
 from quorate.learning.methods._fedopt import RULES
-from quorate.learning.methods.licfl import Licfl
+from quorate.learning.methods.licfl import FIRST, MOST_KEPT, Licfl
 from quorate.orchestrator.aggregators.mean import Mean
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
@@ -139,6 +139,58 @@ def test_a_newcomer_is_placed_with_those_whose_updates_are_like_its_own_and_move
     assert {c: then.assignment[c] for c in early} == dict(first.assignment)
     for group in first.tensors:
         assert fingerprint(first.tensors[group]) == fingerprint(then.tensors[group])
+
+
+def members(state: State) -> list[list[str]]:
+    return sorted(
+        sorted(c for c, own in state.assignment.items() if own == one) for one in {*state.assignment.values()}
+    )
+
+
+@pytest.mark.parametrize(("sizes", "cohorts", "late"), [((3, 1), 2, 1), ((2, 2), None, 1), ((4, 4, 4), None, 4)])
+def test_late_owners_end_in_the_cohorts_that_they_would_have_had_in_time(
+    sizes: tuple[int, ...], cohorts: int | None, late: int
+) -> None:
+    sent = updates(torch.cat([planted(1, size, seed=n + 1) for n, size in enumerate(sizes)]))
+    method, names = licfl(cohorts=cohorts), sorted(sent)
+    in_time = merged(method, beginning(), ALL, sent)
+    state = merged(method, beginning(), ALL, {c: sent[c] for c in names[:-late]})
+    for client in names[-late:]:
+        state = merged(method, state, ALL, {client: sent[client]})
+    assert [len(own) for own in members(in_time)] == list(sizes)
+    assert members(state) == members(in_time)
+    assert set(state.tensors) == {ALL, VISITORS, *state.assignment.values()}
+
+
+def test_the_first_update_of_a_newcomer_that_resembles_nobody_is_the_model_of_its_cohort() -> None:
+    method, late = licfl(cohorts=2), {"late": updates(planted(1, 1, seed=2))["client-00"]}
+    first = merged(method, beginning(), ALL, updates(planted(1, 3, seed=1)))
+    then = merged(method, first, ALL, late)
+    assert then.assignment["late"] not in first.tensors, "no name is used twice"
+    expected = beginning().tensors[ALL]["weight"] + late["late"]["weight"]
+    assert torch.allclose(then.tensors[then.assignment["late"]]["weight"], expected, atol=1e-6)
+
+
+@pytest.mark.parametrize("answers_again", [False, True])
+def test_the_first_model_of_a_newcomer_counts_once_in_its_cohort_unless_it_sends_a_newer(answers_again: bool) -> None:
+    method, sent = licfl(cohorts=1), updates(planted(1, 2))
+    early, late = sorted(sent)
+    still = {"weight": torch.zeros(40), "bias": torch.zeros(2)}
+    state = merged(method, merged(method, beginning(), ALL, {early: sent[early]}), ALL, {late: sent[late]})
+    state = merged(method, state, "cohort-0", dict.fromkeys([early, late] if answers_again else [early], still))
+    state = merged(method, state, "cohort-0", {early: still})
+    step = sent[early]["weight"] if answers_again else (sent[early]["weight"] + sent[late]["weight"]) / 2
+    assert torch.allclose(state.tensors["cohort-0"]["weight"], beginning().tensors[ALL]["weight"] + step, atol=1e-5)
+
+
+def test_the_cohorts_of_many_owners_stay_and_take_a_newcomer_by_their_centres() -> None:
+    size = MOST_KEPT // 2 + 2
+    sent, method = updates(planted(2, size)), licfl()
+    late = {c: sent.pop(c) for c in (min(sent), max(sent))}
+    first = merged(method, beginning(), ALL, sent)
+    assert not any(name.startswith(FIRST) for name in first.server)
+    then = merged(method, first, ALL, late)
+    assert then.assignment == {**first.assignment, min(late): "cohort-0", max(late): "cohort-1"}
 
 
 def test_two_rounds_of_each_rule_by_hand() -> None:

@@ -154,6 +154,23 @@ def test_who_joins_later_gets_the_stream_of_those_who_resemble_it() -> None:
     assert fingerprint(state.tensors[ALL]) == fingerprint(start)
 
 
+@pytest.mark.parametrize(("streams", "group"), [("each", 2), ("each", 7), ("auto", 7)])
+def test_a_late_owner_gets_a_stream_of_its_own_as_it_would_have_in_time(streams: str, group: int) -> None:
+    of, method = setting(classes=10), UserCentric(UserCentric.Params.model_validate({"streams": streams}))
+    state, _ = probed(method, of, 200)
+    start, before = state.tensors[ALL], state.assignment
+    for name, stream in before.items():
+        state = merged(
+            method, state, stream, {name: {k: torch.ones_like(t) for k, t in start.items()} | {NOISE: torch.zeros(())}}
+        )
+    late = method.train(client(of, "late", start, base=7, train=permuted(of, "late", group, 200))).tensors
+    state = merged(method, state, ALL, {"late": late}, 200)
+    own = state.assignment["late"]
+    assert own not in before.values() and state.assignment == {**before, "late": own}
+    moved = min(float((t - start[k]).min()) for k, t in state.tensors[own].items())
+    assert moved > 0.3 if group == 2 else moved < 0.05, "it starts from the models of those that resemble it"
+
+
 # --- whole runs: half of the owners call the colours otherwise
 
 

@@ -13,7 +13,7 @@ from quorate.orchestrator.engine.effects.publisher import Publisher
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import VISITORS
-from quorate.schemas.run_records import Cleared, Commit, Final, OpenTask, home
+from quorate.schemas.run_records import Cleared, Commit, Final, OpenTask, home, variant_to_use
 
 log = structlog.get_logger()
 
@@ -29,7 +29,7 @@ def send_to_absent_sites(
     cleared = commits.cleared() or Cleared()
     models = {group: cleared.in_place_of(blob) for group, blob in last.models[last.version].items()}
     groups = {site: _group_of_visitor(site, last) for site in _absent_sites(experiment, commits, last)}
-    for site, group in (groups | (_unscored_sites(commits, last) if again else {})).items():
+    for site, group in (groups | (_unscored_sites(experiment, commits, last) if again else {})).items():
         task = OpenTask(
             task_id=delivery_id(last.version, site), kind="evaluate", base=last.version, group=group, clients=(),
             site=site, asked_at=runtime.bus.clock.now(),
@@ -47,25 +47,27 @@ def _group_of_visitor(site: str, last: Commit) -> str:
     return VISITORS if VISITORS in models else home(site, last.assignment, models)
 
 
-def awaits_evaluation(commits: Commits, final: Final, *, has_personal_models: bool) -> bool:
+def awaits_evaluation(experiment: Experiment, commits: Commits, final: Final, *, has_personal_models: bool) -> bool:
     """Whether a site has not scored the last version, and a delivery of one joint model would not serve it."""
     last = commits.last()
-    unscored = _unscored_groups(commits, last) if last and final.status == "finished" else {}
+    unscored = _unscored_groups(experiment, commits, last) if last and final.status == "finished" else {}
     return any(has_personal_models or len(groups) > 1 for groups in unscored.values())
 
 
-def _unscored_sites(commits: Commits, last: Commit) -> dict[str, str]:
+def _unscored_sites(experiment: Experiment, commits: Commits, last: Commit) -> dict[str, str]:
     """The group of each site that has not scored the last version. A delivery has only one model."""
-    return {site: groups.pop() for site, groups in _unscored_groups(commits, last).items() if len(groups) == 1}
+    unscored = _unscored_groups(experiment, commits, last)
+    return {site: groups.pop() for site, groups in unscored.items() if len(groups) == 1}
 
 
-def _unscored_groups(commits: Commits, last: Commit) -> dict[str, set[str]]:
+def _unscored_groups(experiment: Experiment, commits: Commits, last: Commit) -> dict[str, set[str]]:
     """The groups of each site that has joined, but not scored the last version."""
     scored = {e.client for e in commits.journal() if (e.event, e.version) == ("evaluated", last.version)}
+    models = last.models[last.version]
     found = {}
     for d in last.descriptions:
         if d.site and scored.isdisjoint(d.clients | d.held_out) and d.site not in last.refused:
-            groups = {home(client, last.assignment, last.models[last.version]) for client in d.clients}
+            groups = {variant_to_use(client, last.assignment, models, experiment.method.name) for client in d.clients}
             found[d.site] = groups or {_group_of_visitor(d.site, last)}
     return found
 

@@ -49,7 +49,8 @@ def is_too_late(state: RunState, task: OpenTask) -> bool:
 def _may_count_late(state: RunState, task: OpenTask) -> bool:
     if task.kind != "train" or state.has_last_version() or state.lag(task) > state.spec.max_staleness:
         return False
-    return any((client, task.base, task.group) not in state.seen for client in task.clients)
+    staying = (client for client in task.clients if not state.has_moved(task, client))
+    return any((client, task.base, task.group) not in state.seen for client in staying)
 
 
 def withdraw_at_end(sent: SentTasks, final: Final) -> None:

@@ -17,7 +17,7 @@ from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.engine.core.stragglers import slow_sites
 from quorate.schemas.base import derive
 from quorate.schemas.messages import _EARLIER, _MOST_VISITING, _OWN_MODEL, ALL, BlobRef
-from quorate.schemas.run_records import OpenTask
+from quorate.schemas.run_records import OpenTask, variant_to_use
 from quorate.schemas.scores.class_changes import AS_TRAINED, EARLIER_MODEL
 
 
@@ -87,9 +87,14 @@ def evaluation_tasks(state: RunState, now: float) -> list[OpenTask]:
             continue
         by_group: dict[str, list[str]] = {}
         for client in (*description.clients, *description.held_out):
-            by_group.setdefault(state.group_of(client), []).append(client)
+            by_group.setdefault(_scored_variant(state, client), []).append(client)
         wanted += [_task(state, description.site, group, by_group[group], now) for group in sorted(by_group)]
     return wanted
+
+
+def _scored_variant(state: RunState, client: str) -> str:
+    assignment = {client: state.group_of(client)}
+    return variant_to_use(client, assignment, state.rounds, state.rules.experiment.method.name)
 
 
 def _task(state: RunState, site: str | None, group: str, clients: list[str], now: float) -> OpenTask:
