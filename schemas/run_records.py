@@ -244,6 +244,7 @@ class Commit(Frozen):
     finished: the bases of answered tasks, except those older than every open task. seen: (client, base, group) of
     counted updates, as long as another one with the same base could be admitted.
     assignment: the group of each client. rounds: the open round of each group that still trains.
+    placed: by client, its updates before it came into its present group.
     seq: the number of training tasks so far. staleness: the number of counted updates by lag.
     revealed: how often a client was in a sum that was unmasked but never committed; it costs privacy budget too.
     refused: why sites do not take part, whether they have refused or the run has.
@@ -279,6 +280,7 @@ class Commit(Frozen):
     finished: dict[str, int] = {}
     seen: tuple[tuple[Name, int, str], ...] = ()
     assignment: dict[Name, str] = {}
+    placed: dict[Name, int] = Field(default={}, exclude_if=operator.not_)
     rounds: dict[str, Round] = {}
     ledger: dict[Name, LedgerEntry] = {}
     selector: dict[str, Any] = {}

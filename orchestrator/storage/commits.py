@@ -28,7 +28,7 @@ LARGEST_EXPERIMENT = 16 * 1024 * 1024
 """Bytes of the largest experiment that is read back."""
 KEEP_EVERY = 10
 """The models of every tenth version are kept for good."""
-BY_CLIENT = ("assignment", "changes", "ledger", "own_models", "paces", "private", "table")
+BY_CLIENT = ("assignment", "changes", "ledger", "own_models", "paces", "placed", "private", "table")
 """The fields of a commit that have an entry per client."""
 UNSORTED = ("asked", "accepted", "late")
 """The events of every update. Sorting their facts takes long, and no report depends on that order."""

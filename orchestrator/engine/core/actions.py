@@ -83,6 +83,7 @@ class WaitCause(Enum):
     JOINING_SITE = auto()  # the others do not reach the floor
     ABSENT_MEMBER = auto()  # of a simulation
     FREE_SLOT = auto()  # other groups hold all of them
+    OTHER_VARIANT = auto()  # the next version is not for this one
     REFINEMENT = auto()
     HOLD = auto()  # an expected site, which alone could improve the model
     SCORES = auto()  # of the last version

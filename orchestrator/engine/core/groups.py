@@ -3,7 +3,7 @@
 A client that the method has not assigned trains the group `all`, or else the first by name. One that is only evaluated
 gets `visitors`, if that exists. The oldest round gets free slots first, and its deadline starts when its first client
 is asked. Only merges of its own group make an update stale, and a client counts once per base version and group. If a
-client is assigned to another group while it trains, its update is rejected as `moved`.
+client is assigned to another group before its update has counted, that is rejected as `moved`.
 """
 
 from bisect import bisect_right

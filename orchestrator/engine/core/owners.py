@@ -64,21 +64,34 @@ def groups_in_turn(state: RunState) -> list[str]:
 
 
 def groups_online(state: RunState) -> list[str]:
-    """Return the groups in turn, without those whose clients are all offline, unless no other is left."""
+    """Return the groups in turn, without those that have no update and can get none, unless no other is left."""
     in_turn = groups_in_turn(state)
-    if not (offline := state.offline_sites()):
+    if not (absent := _absent_sites(state)):
         return in_turn
-    online = {state.roster.home[client] for client, site in state.roster.sites.items() if site not in offline}
+    online = {state.roster.home[client] for client, site in state.roster.sites.items() if site not in absent}
+    online |= {update.group for update in state.accepted.values()}
     return [group for group in in_turn if group in online] or in_turn
 
 
+def _absent_sites(state: RunState) -> Set[str]:
+    return state.offline_sites().union(state.refusals())
+
+
 def round_numbers(state: RunState, group: str = ALL) -> Rounds:
-    """Return the group's share of the experiment's numbers of clients; all of them if it is the only group."""
+    """Return the group's share of the experiment's numbers of clients; all of them if it is the only group.
+
+    One of several groups goes on with the clients that it has left.
+    """
     if len(state.rounds) == 1:
         return state.spec
-    size = len(state.roster.members.get(group, ()))
-    total = len(state.roster.sites)
-    return state.spec if size == total else share(state.spec, size, total)
+    members = state.roster.members.get(group, ())
+    if len(members) == len(state.roster.sites):
+        return state.spec
+    numbers = share(state.spec, len(members), len(state.roster.sites))
+    if not (absent := _absent_sites(state)):
+        return numbers
+    present = sum(state.roster.sites[client] not in absent for client in members)
+    return numbers.model_copy(update={"floor": max(1, min(numbers.floor, present))})
 
 
 def budget(state: RunState, group: str = ALL) -> int:
@@ -144,11 +157,20 @@ def free_clients(state: RunState, group: str = ALL) -> list[str]:
     clients = willing_clients(state, group)
     counted = (client for client, base, of in state.seen if (base, of) == (current.base, group))
     taken = {*state.training_clients(), *current.tried, *counted}
-    if state.rules.experiment.is_protected:  # a client has at most one update in each sum
+    may_move = len(state.rounds) > 1 and state.spec.refill == "at_close"  # with the version that counts its update
+    if may_move or state.rules.experiment.is_protected:  # a client has at most one update in each protected sum
         taken |= state.accepted_clients()
     if state.ledger.max_updates:
         taken.update(filter(state.ledger.is_exhausted, clients))
     return [client for client in clients if client not in taken]
+
+
+def live_clients(state: RunState) -> set[str]:
+    """Return the willing clients of all groups, unless their sites are offline or their tasks keep failing."""
+    willing = (client for group in state.rounds for client in willing_clients(state, group))
+    offline = state.offline_sites()
+    online = (client for client in willing if state.roster.sites[client] not in offline)
+    return {client for client in online if not state.ledger.is_failing(client)}
 
 
 def absent_clients(state: RunState, now: float) -> dict[str, float]:

@@ -7,7 +7,7 @@ the mean staleness approaches (in_flight - 1) / quorum.
 from dataclasses import dataclass
 from math import inf
 
-from quorate.schemas.rounds import Rounds
+from quorate.schemas.rounds import COUNTS, Rounds
 
 
 @dataclass(frozen=True)
@@ -126,6 +126,11 @@ def decide(spec: Rounds, progress: Progress, now: float) -> Verdict:
 
 
 def share(spec: Rounds, size: int, total: int) -> Rounds:
-    """The numbers for a group that has `size` of `total` clients: in proportion, rounded half up, at least 1 each."""
-    counts = {"in_flight": spec.in_flight, "quorum": spec.quorum, "floor": spec.floor}
-    return spec.model_copy(update={k: max(1, (2 * n * size + total) // (2 * total)) for k, n in counts.items()})
+    """The numbers for a group that has `size` of `total` clients: in proportion, rounded half up, at least 1 each.
+
+    A quorum that spares somebody is rounded down, or a small group would wait for its slowest client.
+    """
+    counts = {key: max(1, (2 * getattr(spec, key) * size + total) // (2 * total)) for key in COUNTS}
+    if spec.quorum < spec.in_flight:
+        counts["quorum"] = max(1, spec.quorum * size // total)
+    return spec.model_copy(update=counts | {"floor": min(counts["floor"], counts["quorum"])})

@@ -133,6 +133,7 @@ class RunState:
     private: dict[str, BlobRef] = field(default_factory=dict)
     own_models: dict[str, BlobRef] = field(default_factory=dict)
     paces: dict[str, Pace] = field(default_factory=dict)
+    placed: dict[str, int] = field(default_factory=dict)
 
     # Sites.
     sites: dict[str | None, Site] = field(default_factory=dict, compare=False)  # in the order of their refusals
@@ -152,6 +153,7 @@ class RunState:
             "version": self.version,
             "seq": self.seq,
             "rounds": self.rounds,
+            "placed": self.placed,
             "open": tuple(self.open.values()),
             "expired": tuple(self.expired.values()),
             "held": tuple(self.held.values()),

@@ -18,7 +18,7 @@ from enum import Enum
 from math import inf
 from statistics import median_low
 
-from quorate.orchestrator.engine.core import owners
+from quorate.orchestrator.engine.core import owners, variants
 from quorate.orchestrator.engine.core.mode import Demand
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.experiment.straggler_policy import Reason
@@ -55,8 +55,9 @@ def required_owners(state: RunState, group: str, now: float) -> list[Required]:
     if not everybody:
         demanded = {one.task.task_id for one in required}
         others = [task for task in live if task.task_id not in demanded]
-        required += [Required(task, Reason.END) for task in _needed_for_end(state, others)]
-    return required + [Required(task, Reason.END) for task in _needed_for_end(state, _awaited_in_rounds(state))]
+        required += [Required(task, Reason.END) for task in _needed_for_end(state, group, others, now)]
+    joining = _needed_for_end(state, group, _awaited_in_rounds(state), now)
+    return required + [Required(task, Reason.END) for task in joining]
 
 
 def is_synchronous(state: RunState) -> bool:
@@ -88,13 +89,14 @@ def _would_expose_first_share(state: RunState) -> bool:
     return is_few and any(state.updates_of(client) == 1 and client not in state.latest for client in accepted)
 
 
-def _needed_for_end(state: RunState, tasks: list[OpenTask]) -> list[OpenTask]:
+def _needed_for_end(state: RunState, group: str, tasks: list[OpenTask], now: float) -> list[OpenTask]:
     """Those of the tasks without which the run cannot end, once the others have converged or few versions are left."""
-    if not tasks or _is_down_to_reserve(state):
+    if not tasks or is_down_to_reserve(state):
         return tasks
     if state.accepted and _are_done(state, state.accepted_clients()):
         return [task for task in tasks if task.kind == "describe" or not _are_done(state, task.clients)]
-    return [task for task in tasks if _versions_needed(state, task) >= state.versions_left]
+    left = variants.versions_for(state, group, now)
+    return [task for task in tasks if _versions_needed(state, task) >= left]
 
 
 def _versions_needed(state: RunState, task: OpenTask) -> int:
@@ -106,7 +108,7 @@ def _versions_needed(state: RunState, task: OpenTask) -> int:
         return updates + 1
     if _is_dominant(state, task):
         updates = max(updates, state.spec.versions // 2)
-    return updates - min(map(state.updates_of, task.clients))
+    return max(variants.lacking_updates(state, client, updates) for client in task.clients)
 
 
 def must_hold(state: RunState, now: float) -> bool:
@@ -114,16 +116,21 @@ def must_hold(state: RunState, now: float) -> bool:
     if not state.expected_sites():
         return False
     if not state.versions_left:
-        return _is_down_to_reserve(state)
+        return is_down_to_reserve(state)
     is_idle = all(state.status(task.site).is_offline for task in state.tasks_that("train"))
-    return (is_idle and _is_down_to_reserve(state)) or has_settled(state, now)
+    return (is_idle and is_down_to_reserve(state) and not variants.unheard(state, now)) or has_settled(state, now)
 
 
-def _is_down_to_reserve(state: RunState) -> bool:
-    """Whether the remaining versions are kept for an expected site: `min_updates` of them, but at most half of all."""
+def reserved_versions(state: RunState) -> int:
+    """Return how many versions the run keeps for an absent owner: `min_updates` of them, but at most half of all."""
+    return min(state.spec.min_updates, state.spec.versions // 2)
+
+
+def is_down_to_reserve(state: RunState) -> bool:
+    """Whether the remaining versions are kept for an expected site."""
     if not state.expected_sites():
         return False
-    reserve = range(1, min(state.spec.min_updates, state.spec.versions // 2) + 1)
+    reserve = range(1, reserved_versions(state) + 1)
     for mode in state.rules.modes:
         reserve = mode.reserve(state, reserve)
     return state.versions_left in reserve
@@ -138,22 +145,6 @@ def joining_tasks(state: RunState) -> list[OpenTask]:
     """Return the invitations of the sites that are reading or encoding their images."""
     encoding = state.sites_that_are("encoding")
     return [task for task in state.tasks_that("describe") if task.site in encoding] if encoding else []
-
-
-def groups_to_serve(state: RunState) -> list[str]:
-    """Return the groups that may make the next version. The last versions are kept for those that need them."""
-    groups = owners.groups_online(state)
-    if len(groups) == 1:
-        return groups
-    needs = dict.fromkeys(groups, 0)
-    unmerged = state.accepted_clients()
-    for client in _live_clients(state):
-        merged = state.ledger.participations(client) - (client in unmerged)
-        group = state.group_of(client)
-        needs[group] = max(needs[group], state.spec.min_updates - merged)
-    if sum(needs.values()) < state.versions_left:
-        return groups
-    return [group for group in groups if needs[group]]
 
 
 def has_settled(state: RunState, now: float) -> bool:
@@ -208,16 +199,9 @@ def _live_tasks(state: RunState, group: str, demand: Demand, now: float) -> list
     return [task for task in tasks if (task.site not in offline if task.site else is_pool_working)]
 
 
-def _live_clients(state: RunState) -> set[str]:
-    willing = (client for group in state.rounds for client in owners.willing_clients(state, group))
-    offline = state.offline_sites()
-    online = (client for client in willing if state.roster.sites[client] not in offline)
-    return {client for client in online if not state.ledger.is_failing(client)}
-
-
 def _present_clients(state: RunState, now: float) -> set[str]:
     """The live clients, without those that a simulation has sent away."""
-    return _live_clients(state).difference(owners.absent_clients(state, now))
+    return owners.live_clients(state).difference(owners.absent_clients(state, now))
 
 
 def _is_dominant(state: RunState, task: OpenTask) -> bool:
@@ -230,7 +214,7 @@ def _is_dominant(state: RunState, task: OpenTask) -> bool:
 
 
 def _lacking_updates(state: RunState, client: str) -> int:
-    return max(0, state.spec.min_updates - state.updates_of(client))
+    return variants.lacking_updates(state, client, state.spec.min_updates)
 
 
 def _are_done(state: RunState, clients: Iterable[str]) -> bool:

@@ -49,6 +49,7 @@ def _load_clients(state: RunState, commit: Commit) -> None:
     state.private = dict(commit.private)
     state.own_models = dict(commit.own_models)
     state.paces = dict(commit.paces)
+    state.placed = dict(commit.placed)
     state.ledger = Ledger(
         max_updates=state.rules.max_updates,
         entries=dict(commit.ledger),

@@ -108,7 +108,7 @@ def _take_counted(state: RunState, closed: Closed) -> list[Accepted]:
 def _keep_latest(state: RunState, merged: facts.Merged, counted: list[Accepted]) -> dict[str, list[str]]:
     """Keep the clients' last updates, if the run needs them. Returns who had a stand-in, for the journal.
 
-    A slow client keeps its stand-in while it works. One that is seldom asked loses it.
+    A slow client keeps its stand-in while it works. One that is seldom asked loses it, unless others learn from it.
     """
     if state.rules.experiment.has_running_sum:
         state.latest = dict(state.latest if merged.shares is None else merged.shares)
@@ -117,7 +117,7 @@ def _keep_latest(state: RunState, merged: facts.Merged, counted: list[Accepted])
     is_opening = state.version - state.first_version < state.rules.opening_rounds  # its updates hold no models
     if state.rules.keeps_latest and not is_opening:
         state.latest |= {update.client: update for update in counted}
-    if state.spec.keep_latest:
+    if state.spec.keep_latest and not state.rules.ensembles:
         oldest = state.version + 1 - 2 * state.spec.kept_versions * len(state.roster.members)
         active = {*state.training_clients(), *state.accepted_clients(), *(update.client for update in counted)}
         state.latest = {name: one for name, one in state.latest.items() if one.base >= oldest or name in active}
@@ -197,14 +197,9 @@ def _forget_old(state: RunState) -> None:
 
 
 def _regroup(state: RunState, merged: facts.Merged) -> Iterator[JournalEntry]:
-    """Adopt the groups that a merge has made. The accepted updates of those that are gone are rejected."""
-    for update in [update for update in state.accepted.values() if update.group not in merged.groups]:
-        state.ledger.count((update.client,), rejected=1, **{"late" if state.lag(update) else "accepted": -1})
-        yield _revoke(state, update, Rejected(reason="moved", detail=f"{update.group} is gone"), merged.at)
+    """Adopt the groups that a merge has made."""
     if set(merged.groups) != set(state.rounds) or merged.assignment != state.commit.assignment:
-        state.roster = groups.Roster.of(state.descriptions, merged.assignment, merged.groups)
-        homes = state.roster.home
-        state.latest = {client: update for client, update in state.latest.items() if update.group == homes.get(client)}
+        yield from _move_clients(state, merged)
     depth = state.spec.max_staleness + 1
     rounds = {group: current for group, current in state.rounds.items() if group in merged.groups}
     for group in merged.groups:
@@ -213,6 +208,20 @@ def _regroup(state: RunState, merged: facts.Merged) -> Iterator[JournalEntry]:
         elif group in merged.changed and group != merged.closed.group:
             rounds[group] = groups.rebased(rounds[group], state.version, depth)
     state.rounds = rounds
+
+
+def _move_clients(state: RunState, merged: facts.Merged) -> Iterator[JournalEntry]:
+    """What a client has sent to its earlier group counts for nothing in the new one. A first split moves all."""
+    before = state.roster.home
+    state.roster = groups.Roster.of(state.descriptions, merged.assignment, merged.groups)
+    homes = state.roster.home
+    for update in [update for update in state.accepted.values() if update.group != homes.get(update.client)]:
+        state.ledger.count((update.client,), rejected=1, **{"late" if state.lag(update) else "accepted": -1})
+        yield _revoke(state, update, Rejected(reason="moved", detail=f"it has left {update.group}"), merged.at)
+    state.latest = {client: update for client, update in state.latest.items() if update.group == homes.get(client)}
+    moved = [client for client in state.roster.sites if homes[client] != before[client] or len(state.rounds) == 1]
+    unmerged = state.accepted_clients()
+    state.placed |= {client: state.updates_of(client) - (client in unmerged) for client in moved}
 
 
 def _revoke(state: RunState, update: Accepted, rejection: Rejected, at: float) -> JournalEntry:
@@ -254,6 +263,7 @@ def start_anew(state: RunState, anew: facts.StartedAnew) -> None:
     state.expired = {task_id: task for task_id, task in state.expired.items() if task.kind != "train"}
     state.private = {}
     state.latest = {}
+    state.placed = {}
     state.changes = {}
     state.first_changes = ()
     state.ledger.failures = {}

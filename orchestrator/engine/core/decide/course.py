@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Literal
 
-from quorate.orchestrator.engine.core import errors
+from quorate.orchestrator.engine.core import errors, variants
 from quorate.orchestrator.engine.core.actions import Action, Actions, Fail, Wait
 from quorate.orchestrator.engine.core.decide import tasks
 from quorate.orchestrator.engine.core.facts import Suspected
@@ -86,6 +86,9 @@ def go_on(state: RunState) -> Stopped:
 
 
 def _is_in_round(state: RunState) -> bool:
+    """The rounds of variants never end together. Their accepted updates wait until the run goes on."""
+    if variants.has_variants(state):
+        return bool(state.closing)
     has_begun = state.accepted or any(current.batches for current in state.rounds.values())
     return bool(has_begun) and not state.has_last_version()
 

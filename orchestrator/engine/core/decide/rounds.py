@@ -3,9 +3,10 @@
 from dataclasses import replace
 from math import inf
 
-from quorate.orchestrator.engine.core import errors, owners, round_rule, stragglers, validation
+from quorate.orchestrator.engine.core import errors, owners, round_rule, stragglers, validation, variants
 from quorate.orchestrator.engine.core.actions import Actions, CheckRefinement, Fail, Wait, WaitCause
 from quorate.orchestrator.engine.core.decide import course, training
+from quorate.orchestrator.engine.core.decide.turns import turns
 from quorate.orchestrator.engine.core.round_rule import Progress
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.schemas.causes import Stop
@@ -18,15 +19,18 @@ def take_turn(state: RunState, now: float) -> Actions | Wait:
     if actions := _commit_refined(state) or _stop_early(state, now) or _fail_without_owners(state):
         return actions
     waits = [Wait(WaitCause.REFINEMENT, state.open.next_due())] if state.closing else []
-    for group in _groups_that_go_on(state):
-        step = _serve(state, group, now)
+    turn = turns(state, now)
+    for group in turn.served:
+        step = _serve(state, group, now, may_close=group in turn.closing)
         if not isinstance(step, Wait):
             return step
         waits.append(step)
-    return min(waits, key=lambda wait: wait.until)
+    if variants.has_variants(state) and (actions := course.change(state, now)):  # some round of theirs is always open
+        return actions
+    return min(waits, key=lambda wait: wait.until, default=Wait(WaitCause.UPDATES, state.open.next_due()))
 
 
-def _serve(state: RunState, group: str, now: float) -> Actions | Wait:
+def _serve(state: RunState, group: str, now: float, *, may_close: bool) -> Actions | Wait:
     """A round that can close does so before anyone else is asked; but one that has just opened asks first."""
     if state.spec.refill == "at_close" and (asked := training.ask(state, group, now)):
         return asked
@@ -37,7 +41,7 @@ def _serve(state: RunState, group: str, now: float) -> Actions | Wait:
     )
     verdict = round_rule.decide(numbers_for_rule(state, group, progress), progress, now)
     if isinstance(verdict, round_rule.Close):
-        return [_close(state, group)]
+        return [_close(state, group)] if may_close else Wait(WaitCause.OTHER_VARIANT, progress.next_expiry)
     if state.spec.refill == "at_arrival" and (asked := training.ask(state, group, now)):
         return asked
     if isinstance(verdict, round_rule.Retry):
@@ -73,7 +77,13 @@ def _wait_instead_of_retry(state: RunState, group: str, progress: Progress, now:
         return Wait(WaitCause.ABSENT_MEMBER, progress.next_return)
     if not progress.in_flight and owners.free_slots(state) <= 0:
         return Wait(WaitCause.FREE_SLOT, progress.next_expiry)
+    if state.rounds[group].retries >= state.spec.retries and _others_go_on(state, group, now):
+        return Wait(WaitCause.OTHER_VARIANT, min(progress.next_expiry, progress.next_return))
     return None
+
+
+def _others_go_on(state: RunState, group: str, now: float) -> bool:
+    return any(not variants.is_stuck(state, other, now) for other in owners.groups_online(state) if other != group)
 
 
 def _retry(state: RunState, group: str) -> Actions:
@@ -87,19 +97,6 @@ def _retry(state: RunState, group: str) -> Actions:
     if spent and len(spent | state.accepted_clients()) >= state.spec.floor:
         return [course.stop(state, Stop.TOO_FEW_WITH_BUDGET.reason(len(spent)))]
     return [Fail(errors.too_few_updates(state, group))]
-
-
-def _groups_that_go_on(state: RunState) -> list[str]:
-    """The groups that may ask clients and close their rounds now.
-
-    While a worker refines the model of a closed round, these are the others if the method `ensembles`, and else
-    none. Rounds that are being refined make the next versions, so that no round closes after the last one.
-    """
-    if state.closing and not state.rules.ensembles:
-        return []
-    if state.versions_left <= len(state.closing):
-        return []
-    return [group for group in stragglers.groups_to_serve(state) if group not in state.closing]
 
 
 def _commit_refined(state: RunState) -> Actions:
@@ -137,9 +134,7 @@ def _fail_without_owners(state: RunState) -> Actions:
         site = state.roster.sites.get(client)
         if site in refusals:
             return [Fail(errors.lacking_member(state, f"{site} cannot take part: {refusals[site]}"))]
-    for group in () if stragglers.joining_sites(state) else owners.groups_in_turn(state):
-        willing = owners.willing_clients(state, group)
-        floor = owners.round_numbers(state, group).floor
-        if len({*willing, *state.accepted_clients()}) < floor:
-            return [Fail(errors.refused_by_too_many(state, len(willing), floor))]
+    willing = [client for group in state.rounds for client in owners.willing_clients(state, group)]
+    if len({*willing, *state.accepted_clients()}) < state.spec.floor and not stragglers.joining_sites(state):
+        return [Fail(errors.refused_by_too_many(state, len(willing), state.spec.floor))]
     return ()

@@ -1,0 +1,65 @@
+"""Which variants may ask their owners, and which may make the next version.
+
+In a synchronous run they take turns, so that the result does not depend on anybody's speed. Otherwise each goes at its
+own pace, but leaves the last versions to those that need them (see `core.variants`).
+"""
+
+from dataclasses import dataclass
+
+from quorate.orchestrator.engine.core import owners, stragglers, variants
+from quorate.orchestrator.engine.core.state import RunState
+
+
+@dataclass(frozen=True)
+class Turns:
+    """served: the groups whose rounds go on, the oldest round first. closing: those of them that may close."""
+
+    served: list[str]
+    closing: list[str]
+
+
+def turns(state: RunState, now: float) -> Turns:
+    """While a worker refines the model of a closed round, the other groups go on only if the method `ensembles`."""
+    if state.closing and not (state.rules.ensembles and state.versions_left > len(state.closing)):
+        return Turns([], [])
+    groups = owners.groups_online(state)
+    if not variants.has_variants(state):
+        return Turns(groups, groups)
+    if stragglers.is_down_to_reserve(state):
+        unheard = variants.unheard(state, now)
+        groups = [group for group in groups if group in unheard]
+    found = _in_step(state, groups, now) if stragglers.is_synchronous(state) else _at_own_pace(state, groups, now)
+    return Turns([group for group in found.served if group not in state.closing], found.closing)
+
+
+def _in_step(state: RunState, groups: list[str], now: float) -> Turns:
+    """Only the oldest round closes. The others train meanwhile, if a version and all their slots are left for them."""
+    by_age = sorted(groups, key=lambda group: (state.rounds[group].since, state.rounds[group].base, group))
+    stuck = [group for group in by_age if variants.is_stuck(state, group, now)]
+    queue = [group for group in by_age if group not in stuck][: state.versions_left]
+    served = queue[:1]
+    for group in queue[1:]:
+        if not state.rounds[group].batches and owners.round_numbers(state, group).in_flight > owners.free_slots(state):
+            break
+        served.append(group)
+    return Turns(served + stuck, queue[:1])
+
+
+def _at_own_pace(state: RunState, groups: list[str], now: float) -> Turns:
+    needs = variants.needs(state, now)
+    left = state.versions_left - len(state.closing)
+    needs |= {group: max(0, needs.get(group, 0) - 1) for group in state.closing}
+    kept = {need: _kept_for_others(state, needs, need, now) for need in {0, *needs.values()}}
+    return Turns(groups, [group for group in groups if left > kept[needs.get(group, 0)]])
+
+
+def _kept_for_others(state: RunState, needs: dict[str, int], own: int, now: float) -> int:
+    """How many versions a variant must leave that needs `own` of them. If they are too few, the neediest go first.
+
+    Each variant that has enough keeps one for the end, in which it can learn from the slow ones.
+    """
+    more = sum(max(0, need - own) for need in needs.values())
+    if own or not more:
+        return more
+    reserve = stragglers.reserved_versions(state) if variants.unheard(state, now) else 0
+    return max(reserve, more + sum(not need for need in needs.values()))
