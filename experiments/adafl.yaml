@@ -4,7 +4,7 @@ data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}
 method: {name: fedavg}
 selector: {name: adafl, params: {start: 0.25, end: 0.75, stages: 3, over: 20}}
-rounds: {versions: 20, in_flight: 12, quorum: 8, floor: 1, grace_s: 2, deadline_s: 60, max_staleness: 2}
+rounds: {versions: 20, in_flight: 12, quorum: 8, floor: 1, grace_s: 2, deadline_s: 60}
 codec: {name: fp16}
 evaluate: {every: 5, final: true}
 simulate:

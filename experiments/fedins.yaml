@@ -7,6 +7,6 @@ data:
   partition: {name: dirichlet, params: {clients: 6, alpha: 1}}
 model: {backbone: tiny}
 method: {name: fedins}
-rounds: {versions: 10, in_flight: 6, quorum: 5, floor: 3, grace_s: 2, deadline_s: 60, max_staleness: 2}
+rounds: {versions: 10, in_flight: 6, quorum: 5, floor: 3, grace_s: 2, deadline_s: 60}
 codec: {name: fp16}
 evaluate: {every: 5, final: true}

@@ -14,7 +14,7 @@ method:
     adapters:
       all: {adapter: gate}
       heads: {adapter: linear, clients: [client-0, client-1, client-2, client-3, client-4, client-5]}
-rounds: {versions: 20, in_flight: 8, quorum: 6, floor: 4, grace_s: 2, deadline_s: 60, max_staleness: 2}
+rounds: {versions: 20, in_flight: 8, quorum: 6, floor: 4, grace_s: 2, deadline_s: 60}
 evaluate: {every: 5, final: true}
 simulate:
   latency: {name: lognormal, params: {median_s: 1, sigma: 1}}

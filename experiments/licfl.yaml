@@ -7,7 +7,7 @@ data:
   partition: {name: by_domain, params: {clients_per_domain: 4}}
 model: {backbone: tiny}
 method: {name: licfl, params: {weight: images}}
-rounds: {versions: 40, in_flight: 12, quorum: 9, floor: 4, grace_s: 2, deadline_s: 60, max_staleness: 2}
+rounds: {versions: 40, in_flight: 12, quorum: 9, floor: 4, grace_s: 2, deadline_s: 60}
 codec: {name: fp16}
 evaluate: {every: 10, final: true}
 simulate:

@@ -3,7 +3,7 @@ name: user_centric
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}
 method: {name: user_centric}
-rounds: {versions: 61, in_flight: 12, quorum: 9, floor: 4, grace_s: 2, deadline_s: 60, max_staleness: 2}
+rounds: {versions: 61, in_flight: 12, quorum: 9, floor: 4, grace_s: 2, deadline_s: 60}
 codec: {name: fp16}
 evaluate: {every: 20, final: true}
 simulate:

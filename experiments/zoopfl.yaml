@@ -7,6 +7,6 @@ data:
   partition: {name: by_domain, params: {clients_per_domain: 2}}
 model: {backbone: tiny}
 method: {name: zoopfl}
-rounds: {versions: 10, in_flight: 6, quorum: 5, floor: 3, grace_s: 2, deadline_s: 60, max_staleness: 2}
+rounds: {versions: 10, in_flight: 6, quorum: 5, floor: 3, grace_s: 2, deadline_s: 60}
 codec: {name: fp16}
 evaluate: {every: 5, final: true}

@@ -23,9 +23,8 @@ sites, change pause_s, lower rounds.floor, and raise start_s, rounds.deadline_s 
 sites, you may raise in_flight, quorum and floor too. A finished run with real sites goes on only if it has
 rounds.keep_sums.
 
-Without min_updates, setting the floor can change the defaults of in_flight and quorum; if so, set them to their
-current values. With secure aggregation the floor cannot change, and with differential privacy neither the floor nor
-the quorum can.
+Setting the floor can change the default of the quorum; if so, set that to its current value. With secure aggregation
+the floor cannot change, and with differential privacy neither the floor nor the quorum can.
 
 More versions never give a private run more budget. With privacy per image or patient, its noise is set for its
 rounds.versions, so these cannot change."""

@@ -92,9 +92,9 @@ def round_mode(spec: Rounds) -> str:
     if spec.refill == "at_arrival":
         name = "FedAsync" if spec.quorum == 1 and spec.apply == "mix" else "FedBuff"
         return f"{name}, {spec.quorum} of {spec.in_flight}"
-    if spec.max_staleness == 0 and spec.quorum == spec.floor == spec.in_flight:
+    if spec.quorum == spec.in_flight:
         return f"synchronous, {spec.in_flight}"
-    if spec.max_staleness == 0 and spec.grace_s == 0 and spec.quorum < spec.in_flight:
+    if spec.max_staleness == 0 and spec.grace_s == 0:
         return f"over-selection, {spec.quorum} of {spec.in_flight}"
     return f"{spec.quorum} of {spec.in_flight}"
 

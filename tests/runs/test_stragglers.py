@@ -132,9 +132,9 @@ def test_the_others_go_on_and_a_slow_site_still_counts_and_is_scored(images, tmp
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("method", "versions"), [("logistic", 4), ("fedclip", 4), ("fedclip", 12)])
-def test_the_others_neither_use_up_the_versions_nor_make_a_slow_update_too_stale(images, tmp_path, method, versions):
+def test_the_others_do_not_use_up_the_versions_of_a_slow_site(images, tmp_path, method, versions):
     outcome = Federation(tmp_path, images, seconds={"south": 25}).run(
-        joint(rounds_for(method) | {"versions": versions, "max_staleness": 2}, method=method)
+        joint(rounds_for(method) | {"versions": versions}, method=method)
     )
     assert counted(outcome, "south") >= 3 and not events(outcome.events, "lost", "rejected")
 
@@ -168,7 +168,7 @@ def test_a_site_that_keeps_failing_or_never_approves_does_not_hold_the_run(
 def test_a_slower_site_counts_again_after_several_failures(images, tmp_path, failure):
     speeds = {"east": 8, "north": 8, "south": 12}
     sites = Federation(tmp_path, images, [Trouble("south", "train", 1, 25, failure)], seconds=speeds)
-    synchronous = joint(WAITING | {"versions": 8, "keep_latest": False}, method="fedclip")
+    synchronous = joint(WAITING | {"versions": 8, "quorum": 3}, method="fedclip")
     assert counted(sites.run(synchronous), "south") == 6
 
 
@@ -183,8 +183,8 @@ def test_a_late_approval_or_one_failure_does_not_exclude_a_slow_site(images, tmp
 
 
 @pytest.mark.slow
-def test_without_keep_latest_a_method_that_averages_waits_for_a_slow_site_and_loses_nothing(images, tmp_path):
-    made = joint(WAITING | {"versions": 5, "keep_latest": False}, method="fedclip")
+def test_a_quorum_of_all_sites_waits_for_a_slow_one_and_loses_nothing(images, tmp_path):
+    made = joint(WAITING | {"versions": 5, "quorum": 3}, method="fedclip")
     slow = Federation(tmp_path / "slow", images, seconds={"south": 90}).run(made).report
     assert slow.adapter_sha256 == Federation(tmp_path / "healthy", images).run(made).report.adapter_sha256
 
@@ -198,7 +198,7 @@ def test_a_site_that_joins_the_only_round_counts_in_it(images, tmp_path):
 @pytest.mark.slow
 def test_other_variants_leave_a_slow_site_its_versions(images, tmp_path):
     sites = Federation(tmp_path, images, seconds={"east": 1, "north": 1, "south": 25})
-    outcome = sites.run(joint(WAITING | {"versions": 12, "max_staleness": 2}, method="user_centric"))
+    outcome = sites.run(joint(WAITING | {"versions": 12}, method="user_centric"))
     assert sum("south" in e.facts["weights"] for e in events(outcome.events, "closed")) >= 3
 
 
@@ -239,7 +239,7 @@ def test_an_offline_site_costs_about_one_deadline(images, tmp_path, healthy, *, 
     dead = Trouble("east", kind, {"train": 1, "evaluate": last}.get(kind, 0), inf)
     outcome = Federation(tmp_path, images, [dead]).run(joint(rounds, method=method))
     assert outcome.report.status == "finished" and scored(outcome) == {"north", "south"}
-    kept_s = RETURN_S if waits and kind == "init" else 2  # the start gives it a deadline, then the rounds expect it
+    kept_s = RETURN_S if kind == "init" else 2  # the start gives it a deadline, then the rounds expect it
     assert outcome.report.virtual_seconds <= DEADLINE_S + kept_s and not events(outcome.events, "paused")
 
 

@@ -248,8 +248,7 @@ def expire_outdated(state: RunState, outdated: facts.Outdated) -> Iterator[Journ
         if state.lag(task) > state.spec.max_staleness:
             cause = Cause.TOO_STALE if task.group in state.rounds else Cause.MOVED
             yield from records.expire_task(state, task, cause.reason(), outdated.at)
-            if task.started_at is not None:
-                state.ledger.excuse(task.clients)
+            state.ledger.excuse(task.clients)
     for task in state.tasks_that("train"):
         if all(state.has_moved(task, client) for client in task.clients):
             yield from records.expire_task(state, task, Cause.MOVED.reason(), outdated.at)

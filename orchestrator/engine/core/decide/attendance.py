@@ -4,6 +4,7 @@ from quorate.orchestrator.engine.core import pauses
 from quorate.orchestrator.engine.core.actions import Action, Actions
 from quorate.orchestrator.engine.core.decide import tasks
 from quorate.orchestrator.engine.core.facts import Resumed
+from quorate.orchestrator.engine.core.site_status import notices_quickly
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Invited, Offline
@@ -42,8 +43,14 @@ def _give_up_gone_sites(state: RunState, now: float) -> Actions:
     offline = state.offline_sites()
     if not (offline and state.has_last_version()) or (state.paused_for(now) and pauses.needs_sites(state, offline)):
         return ()
+    if notices_quickly(state) and offline >= state.joined_sites() and _may_still_pause(state):
+        return ()  # the outage is probably the coordinator's, and the run would end without any score
     gone = offline - state.sites_that_are("silent")
     return _give_up_scores(state, [task for task in state.unanswered() if task.site in gone], Cause.OFFLINE)
+
+
+def _may_still_pause(state: RunState) -> bool:
+    return bool(state.rules.experiment.pause_s) and not (state.pause or state.is_cut_short)
 
 
 def _give_up_gone_pool(state: RunState, now: float) -> Actions:
