@@ -80,9 +80,9 @@ class Rounds(Frozen):
     (docs/reference/how-logistic-works.md). For FedCLIP's preset `narrow`, it bounds the error on the training
     images instead. Methods other than this and `logistic` make all versions.
     min_updates: how often each live owner must contribute. The last rounds wait for those that have not.
-    keep_latest: while a slow owner works, its latest model stays in the mean of every version. Late updates then get no
-    discount by default. It needs a method that simply averages models (docs/reference/combinations.md). It does not
-    work with privacy, `at_arrival` or `mix`, and secure aggregation needs `secure_aggregation.running_sum`.
+    keep_latest: while a slow owner works, its latest update stands in for it in every version. Late updates then get no
+    discount by default. Most methods have it, but not with privacy per owner, `at_arrival` or `mix`. Secure aggregation
+    needs `secure_aggregation.running_sum` for it.
     grace_factor: extends the grace period by so many times the time that the quorum took, so that it suits short and
     long tasks. The deadline does not cut it short. An owner that has already missed a round gets only `grace_s`;
     if each owner adds all the noise, that also holds for its next task.

@@ -46,12 +46,12 @@ def test_synchronous_rounds_give_the_same_model_beside_an_owner_that_misses_the_
 
 
 def test_over_selection_takes_only_the_fastest(images, tmp_path):
-    rounds = {"versions": 6, "quorum": 3, "grace_s": 0, "max_staleness": 0, **PAPER}
+    rounds = {"versions": 6, "quorum": 3, "floor": 3, "grace_s": 0, "max_staleness": 0, **PAPER}
     assert versions(beside_slow(images, tmp_path, rounds)) == [dict.fromkeys(OTHERS, 0)] * 6
 
 
 def test_fedbuff_makes_a_version_of_each_buffer_and_discounts_late_updates(images, tmp_path):
-    outcome = beside_slow(images, tmp_path, {"versions": 9, "quorum": 2, "refill": "at_arrival", **PAPER})
+    outcome = beside_slow(images, tmp_path, {"versions": 9, "quorum": 2, "floor": 2, "refill": "at_arrival", **PAPER})
     assert {e.facts["counted"] for e in events(outcome.events, "closed")} == {2}
     (late,) = (e for e in events(outcome.events, "late") if e.client == SLOW)
     (weight,) = (e.facts["weights"][SLOW] for e in events(outcome.events, "closed") if SLOW in e.facts["weights"])
@@ -59,7 +59,15 @@ def test_fedbuff_makes_a_version_of_each_buffer_and_discounts_late_updates(image
 
 
 def test_fedasync_makes_a_version_of_each_update(images, tmp_path):
-    rounds = {"versions": 14, "quorum": 1, "refill": "at_arrival", "apply": "mix", "server_lr": 0.6, **PAPER}
+    rounds = {
+        "versions": 14,
+        "quorum": 1,
+        "floor": 1,
+        "refill": "at_arrival",
+        "apply": "mix",
+        "server_lr": 0.6,
+        **PAPER,
+    }
     made = versions(beside_slow(images, tmp_path, rounds))
     assert {len(version) for version in made} == {1} and {SLOW: 12} in made
 

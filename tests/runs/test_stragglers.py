@@ -288,7 +288,7 @@ def test_after_an_outage_of_all_sites_only_the_dead_one_is_given_up(images, tmp_
     away = {"east": 1000, "north": 1000, "south": 1030, "west": inf}
     sites = Federation(tmp_path, images, [Trouble(site, "evaluate", 6, seconds) for site, seconds in away.items()])
     outcome = sites.run(joint(BY_DEADLINE, sites=tuple(away)))
-    assert scored(outcome) == set(SITES) and outcome.report.virtual_seconds == 1000 + DEADLINE_S
+    assert scored(outcome) == set(SITES) and outcome.report.virtual_seconds == away["south"] + DEADLINE_S
 
 
 @pytest.mark.slow
