@@ -113,7 +113,14 @@ def connect_blobs(settings: Settings, notify: Notify = ignore) -> BlobStore:
     from quorate.infra.object_store.s3_blobs import S3Blobs  # noqa: PLC0415
 
     keys = s3_keys(settings)
-    return S3Blobs(settings.blobs, keys=keys, region=settings.s3_region, public=settings.s3_public, notify=notify)
+    return S3Blobs(
+        settings.blobs,
+        keys=keys,
+        region=settings.s3_region,
+        public=settings.s3_public,
+        pool=settings.s3_pool,
+        notify=notify,
+    )
 
 
 def connect_state(settings: Settings, notify: Notify = ignore) -> StateStore:

@@ -164,6 +164,7 @@ class Settings(BaseSettings):
     s3_credentials: the JSON of `aws sts assume-role`, which replaces the two keys and the session token.
     s3_region: empty for the region in the address, or that AWS names, or else us-east-1.
     s3_public: the S3 endpoint as the workers see it (`http://HOST:PORT`), if it differs; grants are signed for it.
+    s3_pool: the same for the pool, if it sees another one than the sites do.
     redis_password: for Redis URLs without a password. log_json: log JSON lines on a terminal too.
     metrics: where the loop serves Prometheus metrics (`HOST:PORT`, or `PORT` of 127.0.0.1); empty: nowhere.
     service_metrics: where the service serves the metric of who has to act, in the same form.
@@ -196,6 +197,7 @@ class Settings(BaseSettings):
     s3_credentials: SecretStr = SecretStr("")
     s3_region: str = ""
     s3_public: Endpoint = ""
+    s3_pool: Endpoint = ""
     redis_password: SecretStr = SecretStr("")
     metrics: Address = ""
     service_metrics: Address = ""
@@ -252,8 +254,9 @@ class Settings(BaseSettings):
     def _check_combination(self) -> Self:
         if self.bus.startswith("local:") != self.state.startswith("file:"):
             raise ValueError("QUORATE_BUS and QUORATE_STATE belong together: both Redis, or `local:` and `file:`")
-        if _bucket(self.s3_public) not in ("", _bucket(self.blobs)):
-            raise ValueError("QUORATE_S3_PUBLIC must be an address without a path, and name no other bucket")
+        for name, endpoint in (("PUBLIC", self.s3_public), ("POOL", self.s3_pool)):
+            if _bucket(endpoint) not in ("", _bucket(self.blobs)):
+                raise ValueError(f"QUORATE_S3_{name} must be an address without a path, and name no other bucket")
         return self
 
     @property

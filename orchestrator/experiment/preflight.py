@@ -47,9 +47,7 @@ from quorate.schemas.run_records import Commit
 from quorate.schemas.splits import SplitRecord
 from quorate.workers.execution.run_data import RunData
 
-POOL_NEEDED = advise(
-    "sites do not distil: a worker of the pool must read the public images (`{}`)", Command("up", Flag("workers", "1"))
-)
+POOL_NEEDED = "sites do not distil: the coordinator's pool must be able to read the public images"
 
 
 def checked_plan(experiment: Experiment, environment: Settings) -> Plan:

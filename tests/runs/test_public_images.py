@@ -212,4 +212,4 @@ def test_check_says_who_distils_with_sites_and_only_warns_of_a_folder_that_may_b
     Path("e.yaml").write_text("name: e\nsites: [a, b]\nmethod: fedmd\npublic: {name: folder, params: {root: gone}}")
     said = command("check", "e.yaml")
     warnings = [line for line in said.stdout.splitlines() if line.startswith("# warning:")]
-    assert said.exit_code == 0 and "--workers 1" in said.stdout and any("gone" in line for line in warnings)
+    assert said.exit_code == 0 and "pool" in said.stdout and any("gone" in line for line in warnings)

@@ -123,7 +123,7 @@ def test_distillation_gets_its_folder_and_no_masks_and_says_that_it_needs_a_pool
     join(keys, "holder", role="key-holder")
     joint, said = written("--method", method, "--public", "spare")
     assert joint.public.params["root"] == str(Path("spare").absolute()) and not joint.secure_aggregation
-    assert "9 images" in said and "--workers 1" in said
+    assert "9 images" in said and "pool" in said
 
 
 def test_elsewhere_the_images_are_missing(tmp_path, monkeypatch):

@@ -182,8 +182,8 @@ def _awaited_in_rounds(state: RunState) -> list[OpenTask]:
 
 
 def _live_tasks(state: RunState, group: str, demand: Demand, now: float) -> list[OpenTask]:
-    """The training tasks of live clients. The pool has no claim, so it is live only while it works on something."""
-    is_pool_working = None in state.working_sites(state.open.data.values(), now)
+    """The training tasks of live clients."""
+    is_pool_there = now < state.pool_gone_at()
     offline = state.offline_sites()
     ledger = state.ledger
     spares_nobody = is_synchronous(state)
@@ -196,7 +196,7 @@ def _live_tasks(state: RunState, group: str, demand: Demand, now: float) -> list
         return not ledger.is_failing(client)
 
     tasks = (task for task in state.tasks_that("train") if task.group == group and any(map(is_live, task.clients)))
-    return [task for task in tasks if (task.site not in offline if task.site else is_pool_working)]
+    return [task for task in tasks if (task.site not in offline if task.site else is_pool_there)]
 
 
 def _present_clients(state: RunState, now: float) -> set[str]:
