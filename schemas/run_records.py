@@ -47,13 +47,14 @@ class Pace(Frozen):
     """An owner's speed in its last task. steps_s: for the steps of a whole task. other_s: for the rest of the work.
 
     position: where its next short task begins, as `Portion.start`. weight: its number of training images.
-    earlier_s: `whole_s` of the task before, if the run judges by two tasks.
+    earlier_s: `whole_s` of the task before, if the run judges by two tasks. share: that of its last task.
     """
 
     steps_s: float = 0.0
     other_s: float = 0.0
     position: float = 0.0
     weight: float = 1.0
+    share: float = 1.0
     earlier_s: float | None = Field(default=None, exclude_if=lambda seconds: seconds is None)
 
     @property

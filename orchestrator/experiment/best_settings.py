@@ -22,7 +22,7 @@ PROPORTIONAL_GRACE = {"rounds.grace_s": 0.1, "rounds.grace_factor": 1.0}
 """For sites. With a fixed grace period, rounds of a second would always wait for a site that takes three."""
 
 NARROW_GATE = {f"method.params.{name}": value for name, value in NARROW_PARAMS.items()}
-NARROW_ENDING = {"rounds.tolerance": 0.015, "rounds.min_updates": 6}
+NARROW_ENDING = {"rounds.tolerance": 0.015, "rounds.min_updates": 4}
 """What FedCLIP's preset `narrow` adds: it ends when it has learned its training images."""
 
 TEST_SHARE = {"evaluate.test_share": 0.125}

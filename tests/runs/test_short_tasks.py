@@ -188,6 +188,23 @@ def test_the_portion_makes_a_task_as_long_as_the_others(steps_s, other_s, share)
     assert task_for(state, "a").portion.share == 1
 
 
+@pytest.mark.parametrize(("whole_s", "last_share", "is_short"), [(19, 1, False), (19, 0.5, True), (14, 0.5, False)])
+def test_an_owner_returns_to_whole_tasks_only_if_it_clearly_keeps_up(whole_s, last_share, is_short):
+    usual = Pace(steps_s=10)
+    state = state_with(a=usual, b=usual, slow=Pace(steps_s=whole_s, share=last_share))
+    assert (task_for(state, "slow").portion.share < 1) == is_short
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("slower_by", "is_late"), [(7, False), (9, True)])
+def test_no_round_takes_nearly_twice_as_long_for_a_short_task(images, tmp_path, slower_by, is_late):
+    """The shortest task takes 1.4 or 1.8 times as long as the others', and both fit into the grace period."""
+    federation = four(tmp_path, images, seconds=SLOW | {"west": slower_by})
+    _, second, *_ = updates(federation.run(experiment({"versions": 14, "min_updates": 2})))["west"]
+    assert second.share == SHORTEST_SHARE
+    assert bool(second.lag) == is_late
+
+
 @pytest.mark.parametrize(("weight", "share"), [(3, SHORTEST_SHARE), (4, 1)])
 def test_an_owner_with_most_of_the_images_keeps_whole_tasks(weight, share):
     state = state_with(**dict.fromkeys("abc", Pace(steps_s=1)), slow=Pace(steps_s=6, weight=weight))

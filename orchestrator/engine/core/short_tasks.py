@@ -16,6 +16,9 @@ from quorate.schemas.run_records import OpenTask, Pace
 LEAST_TRAINING = 0.5
 """A task trains at least this share of the time that its other work takes. Fewer steps would hardly shorten it."""
 
+MARGIN = 0.5
+"""The share of the grace period within which an owner keeps up with the others. Its times vary from task to task."""
+
 
 def with_portions(state: RunState, tasks: tuple[OpenTask, ...]) -> tuple[OpenTask, ...]:
     """Return the training tasks of a group with their portions. One that several owners share stays whole."""
@@ -41,12 +44,27 @@ def _usual_s(state: RunState, group: str) -> float:
 def _shortened(state: RunState, task: OpenTask, usual_s: float) -> OpenTask:
     """The task is whole, unless its owner would then miss the grace period. usual_s: what the others need for one."""
     pace = state.paces.get(task.clients[0])
-    if pace is None or not pace.steps_s or pace.usual_s <= usual_s + state.spec.grace_after(usual_s):
+    if pace is None or not pace.steps_s or _keeps_up(state, pace, usual_s):
         return task.model_copy(update={"portion": Portion()})
     seconds = max(usual_s - pace.other_s, LEAST_TRAINING * pace.other_s)
     share = round(min(1.0, max(SHORTEST_SHARE, seconds / pace.steps_s)), 2)
     portion = Portion(start=pace.position, share=share) if share < 1 else Portion()
     return task.model_copy(update={"portion": portion})
+
+
+def _keeps_up(state: RunState, pace: Pace, usual_s: float) -> bool:
+    """A short task tells the time of a whole one only roughly, so the way back to whole tasks needs a margin."""
+    grace_s = state.spec.grace_after(usual_s)
+    return pace.whole_s <= usual_s + MARGIN * grace_s if pace.share < 1 else pace.usual_s <= usual_s + grace_s
+
+
+def is_too_slow(state: RunState, task: OpenTask) -> bool:
+    """Whether even a short task takes its owner so long that the others would nearly make another version meanwhile."""
+    pace = state.paces.get(task.clients[0])
+    if not (pace and task.portion and task.portion.share < 1):
+        return False
+    usual_s = _usual_s(state, task.group)
+    return pace.other_s + task.portion.share * pace.steps_s > usual_s + MARGIN * state.spec.grace_after(usual_s)
 
 
 def pace_after(state: RunState, timed: Timed) -> Pace | None:
@@ -61,6 +79,7 @@ def pace_after(state: RunState, timed: Timed) -> Pace | None:
         steps_s=training_s / portion.share,
         other_s=timed.seconds - training_s,
         weight=sum(site.clients[client].weight for site in state.descriptions if client in site.clients),
+        share=portion.share,
         position=round(before.position + portion.share, 2),
         earlier_s=before.whole_s or None,  # see `Pace.usual_s`
     )
