@@ -1,5 +1,6 @@
 """FedMD (arXiv 1910.03581) against its invariants, numbers derived here."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,7 @@ from quorate.learning.methods.fedmd import KIND, FedMD
 from quorate.orchestrator.aggregators.mean import Mean
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import Choice
-from quorate.schemas.messages import ALL
+from quorate.schemas.messages import ALL, Portion
 from tests.support.embedded import run
 from tests.support.small_runs import SYNC, small
 from tests.support.toys import client, examples, experiment, paint, setting
@@ -73,6 +74,34 @@ def test_each_round_has_other_public_images_and_the_same_in_every_attempt() -> N
         places = torch.cdist(chosen, public).argmin(dim=1)
         assert torch.equal(public[places], chosen) and len(set(places.tolist())) == 20
     assert len(drawn(method, start, count=7).tensors[ALL]["drawn"]) == 20, "too few are drawn several times"
+
+
+def test_a_late_owner_keeps_the_public_images_but_not_the_first_ones_from_being_drawn() -> None:
+    method = fedmd()
+    late = Merged(0, OF, ALL, method.init(OF).tensors[ALL], (), examples(OF, 50, 99).x, has_late_members=True)
+    first = method.refine(late)
+    assert first["drawn"].any()
+    assert fingerprint(method.refine(replace(late, base=1, model=first))) == fingerprint(first)
+
+
+def test_an_owner_digests_in_its_first_task_if_there_are_scores_and_else_in_no_task() -> None:
+    method, alone = fedmd(), fedmd(digest_epochs=0)
+    without = drawn(method, method.init(OF))
+    with_scores = scored(method, without, {"a": torch.ones(20, 3)})
+    for state, digests in ((with_scores, True), (without, False)):
+        ann = client(OF, "ann", state.tensors[ALL], base=7)
+        assert (fingerprint(method.train(ann).private) != fingerprint(alone.train(ann).private)) == digests
+
+
+@pytest.mark.parametrize(("share", "taken"), [(1, [10, 20]), (0.2, [2, 4])])
+def test_a_short_task_takes_its_share_of_digest_and_revisit_and_scores_all_images(
+    share: float, taken: list[int]
+) -> None:
+    method = fedmd(digest_epochs=2, digest_batch=4, adapters={"all": {"batch": 10}})
+    state = scored(method, drawn(method, method.init(OF)), {"a": torch.ones(20, 3)})
+    ann = client(OF, "ann", state.tensors[ALL], steps=LocalSteps(Portion(share=share)))
+    assert method.train(ann).tensors["scores"].shape == (20, 3)
+    assert ann.steps.taken == taken
 
 
 def test_a_client_that_agrees_already_learns_nothing_and_another_comes_nearer() -> None:

@@ -12,6 +12,7 @@ import torch
 from quorate.compute.tensors import Tensors, fingerprint, unpack
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.plugins import load
+from quorate.learning.local_steps import LocalSteps
 from quorate.learning.method import Client, Examples, Merged
 from quorate.learning.methods._distillation import distil, divergence, mean_logits
 from quorate.learning.methods.perada import PerAda
@@ -20,7 +21,7 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import ALL
+from quorate.schemas.messages import ALL, Portion
 from tests.support.embedded import run
 from tests.support.small_runs import SYNC, events, small
 from tests.support.toys import client, examples, experiment, paint, setting
@@ -51,6 +52,13 @@ def merged(method: PerAda, members: int = 3, count: int = 200) -> Merged:
 
 
 # --- the client
+
+
+def test_a_short_task_takes_its_share_of_the_steps_of_both_adapters() -> None:
+    method = perada(batch=4, epochs=1)
+    short = one(method, steps=LocalSteps(Portion(share=0.2)))
+    method.train(short)
+    assert short.steps.taken == [2, 2]
 
 
 def test_without_a_pull_the_personal_adapter_is_trained_as_if_alone() -> None:

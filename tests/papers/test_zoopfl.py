@@ -9,11 +9,12 @@ import torch
 from torch.nn import functional
 
 from quorate.compute.tensors import fingerprint
+from quorate.learning.local_steps import LocalSteps
 from quorate.learning.method import Client, Examples, State, Update
 from quorate.learning.methods.zoopfl import ZooPFL, as_rows, coordinate_gradient, random_gradient
 from quorate.learning.readout import Cosine
 from quorate.learning.training import accuracy
-from quorate.schemas.messages import ALL
+from quorate.schemas.messages import ALL, Portion
 from tests.support.toys import TOY, client, examples, experiment, pictured, setting
 
 OF = setting(experiment(seed=3))
@@ -80,6 +81,12 @@ def test_every_query_is_counted_and_none_has_a_gradient(params: dict[str, Any], 
     assert update.metrics["queries"] == sum(count for count, _ in seen) == 2 * 40 * each + 40 + 10
     assert not any(gradient for _, gradient in seen)
     assert fingerprint(tower.state_dict()) == before and all(p.grad is None for p in tower.parameters())
+
+
+def test_a_short_task_saves_its_share_of_the_queries_but_maps_the_outputs_of_all_images() -> None:
+    method = zoopfl(batch=8)
+    short = client(OF, "a", method.init(OF).tensors[ALL], steps=LocalSteps(Portion(share=0.2)))
+    assert method.train(short).metrics["queries"] == 8 * 2 * (6 + 2) + 40 + 10
 
 
 def test_only_the_encoder_is_sent_and_the_decoder_is_frozen_after_its_training() -> None:

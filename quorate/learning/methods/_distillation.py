@@ -40,7 +40,8 @@ class Teaching(Frozen):
         """Of the parameters of a distillation that changes nothing. versions: how many are distilled."""
         rounds, kinds = experiment.rounds, [(each.adapter.name, each.weight) for each in adapters]
         may_be_late = rounds.max_staleness and (experiment.sites or experiment.simulate)
-        is_plain_mean = experiment.aggregator.name == "mean" and rounds.server_lr == 1 and not may_be_late
+        has_whole_models = not may_be_late or (rounds.keep_latest and rounds.staleness.name == "constant")
+        is_plain_mean = experiment.aggregator.name == "mean" and rounds.server_lr == 1 and has_whole_models
         if not versions:
             yield from unused(self, *Teaching.model_fields, because="distilled is 0")
         elif is_plain_mean and kinds == [("linear", "uniform")]:

@@ -37,8 +37,17 @@ class ClippedLogistic(Method):
         "classes, the first sums also count each class. Down: the head, the mean feature and these counts."
     )
     paper = "Abadi et al., Deep Learning with Differential Privacy, arXiv 1607.00133"
-    deviations = ("every step uses all images", "the first rounds centre the features")
-    profile = MethodProfile(adapter="linear", private_form_of="logistic")
+    deviations = (
+        "every step uses all images",
+        "the first rounds centre the features",
+        "no step waits for a slow owner, whose gradient enters the step in which it arrives",
+    )
+    profile = MethodProfile(
+        # Without privacy. A slow owner's first update only centres the features, and nothing stands in for it.
+        settings={"rounds.min_updates": 10, "rounds.grace_s": 0.1, "rounds.grace_factor": 1.0},
+        adapter="linear",
+        private_form_of="logistic",
+    )
     traits = Traits(
         lossy=False, discounted=False, aggregates=False, clips=True, inner_blocks=True,
         objectives=("single_label", "multi_label"),
