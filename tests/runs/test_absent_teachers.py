@@ -84,7 +84,7 @@ def test_the_only_owner_of_an_adapter_teaches_the_others_after_it_has_gone(go, c
     refined = calls(FedDF, "refine")
     params = {"adapters": {"all": {"adapter": "gate"}, "own": {"clients": [SLOW]}}, "steps": 2}
     gone = {"name": "sessions", "params": {"goes": {SLOW: 1.5}}}
-    go("feddf", params, 1, ROUNDS | {"versions": 16}, presence=gone)
+    go("feddf", params, 1, ROUNDS | {"versions": 16, "deadline_s": 1.1}, presence=gone)
     (own,) = (merged for merged, _ in refined if merged.group == "own")
     later = [merged for merged, _ in refined if merged.group == "all"][1:]
     assert len(later) == 14
