@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 
 from quorate.infra.timer_queue import TimerQueue
-from quorate.orchestrator.engine.core import facts, groups, owners
+from quorate.orchestrator.engine.core import admission, facts, groups, owners
 from quorate.orchestrator.engine.core.apply import records, results, tasks
 from quorate.orchestrator.engine.core.apply.records import time_of
 from quorate.orchestrator.engine.core.facts import JournalEntry, entry
@@ -173,6 +173,8 @@ def _about(update: Accepted) -> dict[str, object]:
 
 def _open_round(state: RunState, version: int, group: str, at: float) -> None:
     state.version = version
+    if admission.is_of_earlier_stage(state, version - 1):
+        state.latest = {}
     state.rounds[group] = groups.opened(state.rounds[group], version, at, state.spec.max_staleness + 1)
     kept = -1 - state.spec.kept_versions
     oldest = min(state.rounds[name].bases[kept:][0] for name in owners.groups_in_turn(state) or state.rounds)
