@@ -128,6 +128,11 @@ def test_the_pool_keeps_one_worker_beside_the_gateway(helm: Helm, values: dict[s
     assert workers["spec"]["replicas"] == replicas
 
 
+def test_beside_the_gateway_the_pool_reaches_the_store_directly(helm: Helm) -> None:
+    service = variables(container(helm.render(CHART, GATEWAY), "service"))
+    assert service["QUORATE_S3_POOL"] == service["QUORATE_BLOBS"] == "http://demo-quorate-s3:9000/quorate"
+
+
 def test_images_and_scripts_are_those_of_compose(helm: Helm) -> None:
     compose = yaml.safe_load((ROOT / "compose.yaml").read_text())["services"]
     shared = yaml.safe_load((ROOT / compose["redis"]["extends"]["file"]).read_text())["services"]

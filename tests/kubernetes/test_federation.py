@@ -224,6 +224,11 @@ def test_helm_test_passes_with_the_gateway(federation, upgraded_run):
     federation.coordinator.kubectl("delete", "pod", "quorate-test")
 
 
+def test_the_pool_works_beside_the_gateway(federation):
+    federation.quorate("submit", "demo", "--set", "rounds.versions=2")
+    assert json.loads(federation.quorate("watch", "demo", "--json"))["status"] == "finished"
+
+
 def test_the_notes_fetch_an_invitation_that_only_its_owner_can_read(federation, upgraded_run):
     notes = federation.coordinator.helm("get", "notes", "quorate").splitlines()
     commands = "\n".join(line.replace("north", "west") for line in notes if "north" in line)

@@ -4,6 +4,7 @@ import json
 import math
 import re
 import shutil
+import subprocess
 from itertools import product
 from pathlib import Path
 from typing import Any
@@ -63,6 +64,27 @@ def test_the_image_looks_for_the_driver_where_gke_mounts_it() -> None:
     last_stage = (ROOT / "infra/deploy/Dockerfile").read_text().rpartition("\nFROM ")[2]
     (folders,) = re.findall(r"^ENV LD_LIBRARY_PATH=(\S+)", last_stage, re.MULTILINE)
     assert "/usr/local/nvidia/lib64" in folders.split(":")
+
+
+def test_a_private_ca_is_trusted_beside_the_public_ones(helm: Helm, tmp_path: Path) -> None:
+    """A worker adds QUORATE_CA_FILE to them itself. SSL_CERT_FILE replaces them, so the service's file has both."""
+    objects = helm.render("quorate", {"caSecret": "private"})
+    assert variables(container(objects, "worker")).keys() & {"QUORATE_CA_FILE", "SSL_CERT_FILE"} == {"QUORATE_CA_FILE"}
+    init, service = container(objects, "ca"), container(objects, "service")
+    script = init["command"][-1].replace("/etc/ssl/certs/ca-certificates.crt", "public")
+    for mount in init["volumeMounts"]:
+        script = script.replace(mount["mountPath"], folder_of(mount))
+        (tmp_path / folder_of(mount)).mkdir(parents=True)
+    (tmp_path / "public").write_text("public\n")
+    (tmp_path / "ca/ca.crt").write_text("private\n")
+    subprocess.run(["sh", "-c", script], cwd=tmp_path, check=True)
+    trusted = Path(variables(service)["SSL_CERT_FILE"])
+    (mount,) = [mount for mount in service["volumeMounts"] if mount["mountPath"] == str(trusted.parent)]
+    assert (tmp_path / folder_of(mount) / trusted.name).read_text().split() == ["public", "private"]
+
+
+def folder_of(mount: Object) -> str:
+    return str(Path(mount["name"], mount.get("subPath", "")))
 
 
 def test_the_gateway_sees_the_root_that_cert_manager_puts_beside_the_certificate(helm: Helm) -> None:

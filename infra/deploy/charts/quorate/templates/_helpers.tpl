@@ -93,6 +93,7 @@ QUORATE_KEY_HOLDER: {{ . | quote }}
 {{- end }}
 {{- if .Values.gateway.enabled }}
 QUORATE_S3_PUBLIC: {{ printf "https://%s" (include "quorate.public" .) | quote }}
+QUORATE_S3_POOL: {{ include "quorate.blobs" . | quote }}
 {{- end }}
 {{- end }}
 

@@ -21,6 +21,15 @@
           volumeMounts:
             - {name: data, mountPath: /keys, subPath: keys}
             - {name: keys-secret, mountPath: /secrets/keys, readOnly: true}
+        {{- if .Values.caSecret }}
+        - name: ca # adds the public CAs for the service, because downloads of models trust only SSL_CERT_FILE
+          {{- $container | nindent 10 }}
+          command: [sh, -c, cat /etc/ssl/certs/ca-certificates.crt /secrets/ca/ca.crt >/trusted/ca.crt]
+          resources: {{ toJson $gateway.resources }}
+          volumeMounts:
+            - {name: tmp, mountPath: /trusted, subPath: trusted}
+            {{- include "quorate.caMount" . | indent 12 }}
+        {{- end }}
         {{- if and $gateway.enabled (not .Values.redis.url) }}
         {{- include "quorate.awaitValkey" (list . .Values.image) | nindent 8 }}
         {{- end }}
@@ -42,7 +51,9 @@
             - {name: tmp, mountPath: /tmp, subPath: service}
             - {name: redis-secret, mountPath: /secrets/redis, readOnly: true}
             - {name: s3-secret, mountPath: /secrets/s3, readOnly: true}
-            {{- include "quorate.caMount" . | indent 12 }}
+            {{- if .Values.caSecret }}
+            - {name: tmp, mountPath: /secrets/ca, subPath: trusted, readOnly: true}
+            {{- end }}
             {{- with $values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
