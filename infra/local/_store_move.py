@@ -5,6 +5,7 @@ interrupted move changes nothing. MinIO's objects are never deleted.
 """
 
 import os
+import secrets
 import shutil
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -63,7 +64,7 @@ def _running(folder: Path, fds: Sequence[int], started: Callable[[Child], object
     """The store that has data in the folder, or a new SeaweedFS."""
     from quorate.infra.object_store.s3_blobs import S3Blobs  # noqa: PLC0415  other starts need no client
 
-    s3 = start_s3(folder, fds=fds, public=True)
+    s3 = start_s3(folder, fds=fds, public=True, access_key=secrets.token_hex(10))  # enough to write to MinIO
     try:
         started(s3.child)
         yield S3Blobs(s3.url, access_key=s3.access_key, secret_key=s3.secret_key, region="us-east-1")

@@ -4,12 +4,13 @@ import json
 from collections.abc import Iterator
 from contextlib import chdir, contextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from quorate.infra.local._store_move import move_to_seaweedfs, runs_on_minio
 from quorate.infra.local.free_ports import free_ports
-from quorate.infra.local.local_servers import minio, start_s3, weed
+from quorate.infra.local.local_servers import S3, minio, start_s3, weed
 from quorate.infra.object_store.s3_blobs import S3Blobs
 from quorate.infra.site_access import read_environment
 from quorate.schemas.errors import BlobError, ConfigError, SettingsError
@@ -93,9 +94,16 @@ def test_a_move_that_is_stopped_or_fails_changes_nothing(of_minio: Path, monkeyp
     def full(*_: object, **__: object) -> None:
         raise BlobError("no room")
 
+    def start(*arguments: Any, **options: Any) -> S3:
+        users.append((s3 := start_s3(*arguments, **options)).access_key)
+        return s3
+
     servers: list[object] = []
+    users: list[str] = []
+    monkeypatch.setattr("quorate.infra.local._store_move.start_s3", start)
     assert move_to_seaweedfs(of_minio, [], iter([False, True]).__next__, servers.append) is None
     assert len(servers) == 2
+    assert users and "quorate" not in users  # with a known access key, other users could write to MinIO
     assert runs_on_minio(of_minio) and not (of_minio / "moving").exists()
     monkeypatch.setattr(S3Blobs, "put", full)
     with pytest.raises(BlobError, match="no room"):

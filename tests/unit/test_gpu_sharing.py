@@ -33,8 +33,7 @@ def test_up_starts_one_worker_beside_gpus(gpus, workers, monkeypatch):
 def test_the_sites_of_one_machine_get_the_gpus_in_turn(monkeypatch):
     used = []
     for service in owners_file.with_gpus([SimpleNamespace(site=name) for name in "abc"])["services"].values():
-        assert service["environment"]["QUORATE_DEVICE"] == "${QUORATE_DEVICE:-cuda}"
-        monkeypatch.setenv("QUORATE_WORKER_GPU", service["environment"]["QUORATE_WORKER_GPU"])
+        monkeypatch.setenv(*service["environment"].popitem())
         process = celery_worker.Process("w")
         process.share_out(("0", "1"), None, settings.read().worker_gpu)
         used += process.gpus[: process.processes]

@@ -65,7 +65,7 @@ def with_gpus(owners: Sequence[OwnerFolder]) -> Any:
     builder = {"extends": {"file": "compose.gpu.yaml", "service": "worker"}}
     services: dict[str, Any] = {first: builder, **{name: _extending("gpu") for name in others}}
     for number, service in enumerate(services.values()):  # or each site would have a process on each GPU
-        service["environment"] = {"QUORATE_WORKER_GPU": str(number), "QUORATE_DEVICE": "${QUORATE_DEVICE:-cuda}"}
+        service["environment"] = {"QUORATE_WORKER_GPU": str(number)}
     return {"services": services}
 
 
