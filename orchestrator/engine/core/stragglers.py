@@ -79,7 +79,13 @@ def _why_all_are_needed(state: RunState, group: str) -> Reason | None:
         return Reason.WHOLE_SUM
     if _would_expose_first_share(state):
         return Reason.FIRST_SHARE
-    return Reason.MOMENTS if state.version - state.first_version < state.rules.moment_rounds else None
+    return Reason.MOMENTS if _needs_all_moments(state) else None
+
+
+def _needs_all_moments(state: RunState) -> bool:
+    """Late moments are rejected. That would waste a privacy budget, or spoil a head that is fitted only once."""
+    is_opening = state.version - state.first_version < state.rules.moment_rounds
+    return is_opening and bool(state.rules.experiment.privacy or state.rules.policy.opening)
 
 
 def _would_expose_first_share(state: RunState) -> bool:
