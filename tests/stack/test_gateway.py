@@ -319,7 +319,7 @@ def test_the_pool_of_a_public_coordinator_distils_and_no_site_does(after_a_run: 
     (folder / f"{method}.yaml").write_text(DISTILLED.format(method=method))
     after_a_run.type(f"quorate submit {method}.yaml")
     after_a_run.type(f"quorate watch {method}")
-    events = [json.loads(line) for line in (folder / f"runs/{method}/events.jsonl").read_text().splitlines()]
+    events = [json.loads(line) for line in (folder / f"runs/{method}/journal.jsonl").read_text().splitlines()]
     refined = [event["facts"]["model"] for event in events if event["event"] == "refined"]
     merges = [event["facts"] for event in events if event["facts"].get("kind") == "merge"]
     assert refined and all(refined) and {merge["worker"].partition("@")[0] for merge in merges} == {"pool"}

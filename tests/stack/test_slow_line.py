@@ -106,7 +106,7 @@ class Behind:
     def ends(self, images: Path, deadline_s: float, clients: int = 1, versions: int = 1, watch=ignore) -> Outcome:
         """A run in which so many clients make each version."""
         rounds = {"in_flight": clients, "quorum": clients, "floor": clients}
-        rounds |= {"versions": versions, "deadline_s": deadline_s}
+        rounds |= {"versions": versions, "deadline_s": deadline_s, "task_s": deadline_s}
         method = {"name": f"{__name__}:Heavy"}
         evaluate = {"every": 0, "final": False}
         asked = experiment(paint(images, per_class=5), rounds=rounds, method=method, evaluate=evaluate)
@@ -139,7 +139,7 @@ def test_a_deadline_that_no_model_can_keep_ends_the_run_at_once_and_is_named(beh
     report = behind.ends(tmp_path / "images", 1.0).report
     assert report.status == "failed"
     assert "init failed at the pool (3 attempts): transferring 20 MB takes about" in report.reason
-    assert "but the deadline is 1 s (raise rounds.deadline_s to at least " in report.reason
+    assert "but the deadline is 1 s (raise rounds.task_s to at least " in report.reason
 
     def given_up() -> int:
         lines = behind.slow.log.read_text().splitlines()

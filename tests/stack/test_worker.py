@@ -175,9 +175,9 @@ def test_a_task_is_done_and_every_line_says_which(stack: Stack, images: Path) ->
 
 def test_a_task_over_its_deadline_is_a_failure_for_good(stack: Stack, images: Path) -> None:
     stack.pool_worker()
-    task = stack.describe(asked_of("Blocking", root=str(images))).model_copy(update={"deadline_s": 1.0})
+    task = stack.describe(asked_of("Blocking", root=str(images))).model_copy(update={"deadline_s": 0.1})
     failure = TaskFailure.model_validate_json(stack.answer(stack.send(task)).body)
-    assert failure.code == "client" and failure.message == "did not finish within the deadline of 1 s (start_s)"
+    assert failure.code == "client" and failure.message == "did not finish within the deadline of 0.1 s (start_s)"
 
 
 def test_a_message_that_is_no_task_ends_no_worker(stack: Stack, images: Path) -> None:

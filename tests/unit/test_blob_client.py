@@ -252,7 +252,7 @@ def test_an_upload_that_cannot_end_in_time_is_refused(store: ObjectStore, slow: 
 
 def test_version_0_tells_whether_updates_can_come_in_time(store: ObjectStore, slow: BlobClient) -> None:
     slow.start_task(600.0, "start_s")
-    with pytest.raises(ConnectionTooSlow, match=r"the deadline is 3 s \(raise rounds.deadline_s to at least [12]\d\)$"):
+    with pytest.raises(ConnectionTooSlow, match=r"the deadline is 3 s \(raise rounds.task_s to at least [12]\d\)$"):
         slow.upload(store.upload_target(), MODEL, FutureUpload(len(MODEL), deadline_s=3.0))
     slow.start_task(600.0, "start_s")
     stored, _ = slow.upload(store.upload_target(), MODEL[:2_000_000], FutureUpload(2_000_000, deadline_s=3.0))

@@ -121,7 +121,7 @@ class BlobClient:
             if not meter.can_transfer(size - transferred, self.deadline - time.monotonic()):
                 raise self._too_slow(size, meter.rate, before_s + afterwards / meter.rate)
             if later and not meter.can_transfer(later.size, later.deadline_s):
-                raise too_slow(later.size, meter.rate, later.deadline_s, ROUND_DEADLINE, other_s=size / meter.rate)
+                raise too_slow(later.size, meter.rate, later.deadline_s, "rounds.task_s", other_s=size / meter.rate)
 
         return progress
 

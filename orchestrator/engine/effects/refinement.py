@@ -110,7 +110,8 @@ class Refinement:
         if refined is not None and not isinstance(refined, Rejected):
             result = replace(result, tensors={**result.tensors, group: refined})
         outputs = [keys.start(context.run, refining.task_id, attempt) for attempt in range(1, ATTEMPTS + 1)]
-        context.garbage.mark([*outputs, refining.merged.key])
+        answered = [refining.output.key] if refining.output else []  # a task that had to encode takes more attempts
+        context.garbage.mark([*outputs, *answered, refining.merged.key])
         facts = {"group": group, "model": decision.model is not None, "reason": ""}
         facts |= decision.refused.facts if decision.refused else {}
         context.journal.record("refined", at, closed.version + 1, **facts)
