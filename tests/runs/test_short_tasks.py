@@ -47,7 +47,7 @@ def shares(outcome):
 
 @pytest.mark.parametrize("masks", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_a_slow_site_takes_a_fifth_of_the_steps_and_keeps_its_weight(images, tmp_path, masks):
-    outcome = four(tmp_path, images, seconds=SLOW).run(experiment({"versions": 8}, secure_aggregation=masks))
+    outcome = four(tmp_path, images, seconds=SLOW).run(experiment({"versions": 14}, secure_aggregation=masks))
     found = updates(outcome)
     first, *later = found.pop("west")
     assert first.steps == IMAGES["west"]
@@ -200,9 +200,8 @@ def test_an_owner_returns_to_whole_tasks_only_if_it_clearly_keeps_up(whole_s, la
 def test_no_round_takes_nearly_twice_as_long_for_a_short_task(images, tmp_path, slower_by, is_late):
     """The shortest task takes 1.4 or 1.8 times as long as the others', and both fit into the grace period."""
     federation = four(tmp_path, images, seconds=SLOW | {"west": slower_by})
-    _, second, *_ = updates(federation.run(experiment({"versions": 14, "min_updates": 2})))["west"]
-    assert second.share == SHORTEST_SHARE
-    assert bool(second.lag) == is_late
+    _, _, *later = updates(federation.run(experiment({"versions": 20, "min_updates": 2})))["west"]
+    assert {(update.share, bool(update.lag)) for update in later} == {(SHORTEST_SHARE, is_late)}
 
 
 @pytest.mark.parametrize(("weight", "share"), [(3, SHORTEST_SHARE), (4, 1)])
