@@ -142,14 +142,16 @@ def test_a_kept_update_outlasts_a_failed_upload(sites: OnAws, monkeypatch: pytes
     assert sent[0] not in [path.read_bytes() for path in (sites.root / "north").rglob("*.safetensors")]
 
 
-@pytest.mark.parametrize("min_updates", [0, 1])
-def test_the_report_warns_of_keys_that_end_before_a_slow_sites_task(sites: OnAws, min_updates: int) -> None:
+@pytest.mark.parametrize(("deadline_s", "warnings"), [(60, 0), (600, 1)])
+def test_the_report_warns_of_keys_that_end_before_a_slow_sites_task(
+    sites: OnAws, deadline_s: int, warnings: int
+) -> None:
     sites.lifetime_s, shown = 3000, list[Event]()
-    rounds = {"versions": 1, "deadline_s": 600, "min_updates": min_updates}
+    rounds = {"versions": 1, "deadline_s": deadline_s}
     report = sites.run(federated(rounds), watch=shown.append).report
     longest = max(task.deadline_s for task in sites.sent if task.kind == "train")
     warned = [event.facts["reason"] for event in shown if event.event == "warned" and "S3" in event.facts["reason"]]
-    assert len(warned) == min_updates and all(f"{longest:g} s" in w and w in report.warnings for w in warned)
+    assert len(warned) == warnings and all(f"{longest:g} s" in w and w in report.warnings for w in warned)
 
 
 def test_a_site_that_returns_after_its_keys_gets_the_model_from_a_resumed_run(sites: OnAws) -> None:

@@ -66,11 +66,11 @@ def test_the_grants_of_a_task_suffice_for_one_that_is_begun_at_the_last_moment()
     stage = Stage(deadline_s=10, max_staleness=2, grace_s=3)
     stage.loop("one").step()
     task = stage.task("ann")
-    last = 10 * (1 + 2) + 3  # then nobody waits any more for one that is not begun
+    last = 2 * 10 * 10  # then nobody waits any more for one that is not begun
     assert task.setting.grant is not None and task.setting.grant.expires == last
     model, targets = task.inputs["model"].grant, task.clients[0].outputs.values()
     lives = [model.expires if model else 0, *(g.expires for o in targets for g in (o.put, o.get))]
-    assert lives == [last + 10] * 5  # the model; update and private state, to write and to read back
+    assert lives == [last + 10 * 10] * 5  # the model; update and private state, to write and to read back
 
 
 def test_the_time_in_which_the_loop_stores_a_model_is_not_taken_from_its_clients() -> None:

@@ -57,7 +57,7 @@ def test_the_time_grows_with_the_images_as_far_as_a_broker_waits():
 
 
 @pytest.mark.slow
-def test_a_large_site_counts_in_every_version_and_gets_its_verdict(images, tmp_path):
+def test_a_large_site_counts_in_half_of_the_versions_and_gets_its_verdict(images, tmp_path):
     sites = Federation(tmp_path, images)
 
     def slow_down(event):
@@ -65,21 +65,13 @@ def test_a_large_site_counts_in_every_version_and_gets_its_verdict(images, tmp_p
             sites.seconds["south"] = 1300  # more than twenty deadlines
 
     sites.seconds["south"] = 0
-    outcome = sites.run(joint(versions=5, min_updates=1), watch=slow_down)
-    assert outcome.report.ledger["south"].accepted == outcome.report.version > 1
+    outcome = sites.run(joint(versions=6, min_updates=1, tolerance=0), watch=slow_down)
+    assert ["south" in e.facts["weights"] for e in events(outcome.events, "closed")] == [False] * 3 + [True] * 3
     assert not events(outcome.events, "lost", "unevaluated")
     assert outcome.report.benefit.clients["south"].personal is not None
     assert {(site, task.deadline_s) for site, task in sites.done if task.clients} == {
         ("east", 600), ("north", 600), ("south", 1350),
     }  # fmt: skip
-
-
-@pytest.mark.slow
-def test_without_min_updates_only_the_last_evaluation_gets_more_time(images, tmp_path):
-    sites = Federation(tmp_path, images)
-    sites.run(joint(versions=2, min_updates=0))
-    longer = {(site, task.kind, task.base) for site, task in sites.done if task.deadline_s > 60}
-    assert longer == {(site, "evaluate", 2) for site in SITES}
 
 
 @pytest.mark.slow

@@ -52,17 +52,17 @@ def test_a_site_without_a_working_cache_does_not_begin_again_and_again(
     assert outcome.report.status == "finished" and not events(outcome.events, "paused", "postponed", "lost")
 
 
-def test_a_run_pauses_for_a_site_that_still_encodes(
+def test_a_round_waits_for_a_site_that_still_encodes(
     images: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(encoding, "encodes_first", lambda _: False)  # as with workers that do not know such tasks
-    made = federated({"versions": 1, "retries": 0, "min_updates": 0})
+    made = federated({"versions": 1, "retries": 0})
     expected = Federation(tmp_path / "in-time", images).run(made).report
     hurry(monkeypatch)
     outcome = Federation(tmp_path / "slow", images).run(made)
     assert (outcome.report.status, outcome.report.adapter_sha256) == ("finished", expected.adapter_sha256)
-    assert "(still encoding images: 7 left, up to 1 min)" in events(outcome.events, "paused")[0].facts["reason"]
-    assert not events(outcome.events, "retried", "lost", "rejected")
+    assert "still encoding images: 11 left, up to 1 min" in events(outcome.events, "postponed")[0].facts["reason"]
+    assert not events(outcome.events, "paused", "retried", "lost", "rejected")
 
 
 def test_a_late_site_joins_when_it_has_encoded_its_images(

@@ -96,6 +96,13 @@ def test_a_long_run_with_dropouts_keeps_only_a_few_versions(images, tmp_path):
     assert min(commit.rounds["all"].bases) > 20 and min(commit.models) > 20
 
 
+@pytest.mark.slow
+def test_a_simulated_dropout_is_asked_again_after_a_few_versions(images, tmp_path):
+    rounds = {"versions": 16, "quorum": 2, "floor": 1, "grace_s": 0, "min_updates": 0}
+    outcome = beside_slow(images, tmp_path, rounds, seconds=1, dropout=0.1)
+    assert {e.version - e.facts["base"] for e in events(outcome.events, "lost")} == {KEPT_VERSIONS + 1}
+
+
 @pytest.mark.parametrize(("keys", "reason"), [({"min_updates": 1}, Reason.QUORUM), ({}, None)])
 def test_a_stored_run_that_has_waited_for_every_owner_still_does(keys, reason):
     rounds = {"in_flight": 4, "quorum": 3, "floor": 2, "max_staleness": 0, **keys}

@@ -124,7 +124,7 @@ def resolved(**changes):
 def test_the_defaults_neither_flip_nor_turn_and_give_way_to_written_keys():
     assert resolved().augment == ("crop",) and resolved().evaluate.test_share
     assert common_texts("lora", "small", "single_label")["options"].startswith("# augment: [crop, flip, turn]  # if")
-    plain = resolved(augment=[], evaluate={"patience": 2}, rounds={"min_updates": 0})
+    plain = resolved(augment=[], evaluate={"patience": 2}, rounds={"task_s": None})
     assert (plain.augment, plain.evaluate.test_share, plain.rounds.task_s) == ((), None, None)
     assert read(plain.model_dump(mode="json"), "r", {}).model_dump() == plain.model_dump()
 

@@ -22,7 +22,7 @@ OTHERS = {
     "floor is 3": {"sites": FOUR[:3], "rounds": {"floor": 3}},
     "floor is 1": LORA | {"sites": FOUR[:1]},
     "quorum": {"rounds": {"quorum": 4}},
-    "do not go on": {"rounds": {"min_updates": 0}},
+    "do not go on": {"evaluate": {"every": 1, "patience": 2}},
     "simulation": {"sites": None, "data": {"params": {"root": "nowhere"}}, "rounds": {"in_flight": 4}},
 }
 

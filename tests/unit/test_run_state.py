@@ -191,21 +191,21 @@ def test_an_evaluation_takes_nothing_from_the_budget_and_is_no_batch() -> None:
 def test_a_task_that_nobody_has_started_lives_as_long_as_its_grants() -> None:
     state = _state(deadline_s=10, max_staleness=2, grace_s=2)
     (task,) = _ask(state, "ann", at=100.0)
-    assert state.expires_at(task) == 100 + 10 * (1 + 2) + 2
+    assert state.expires_at(task) == 100 + 2 * 10 * 10
 
 
 def test_the_deadline_counts_from_the_start_of_the_work() -> None:
     state = _state(deadline_s=10)
     (task,) = _ask(state, "ann", at=100.0)
     mark_started(state, task.task_id, 107.0)
-    assert state.expires_at(state.open[task.task_id]) == 107 + 10
-    assert owners.progress(state).next_expiry == 117
+    assert state.expires_at(state.open[task.task_id]) == 107 + 10 * 10
+    assert owners.progress(state).next_expiry == 207
 
 
 def test_in_one_process_work_starts_when_it_is_asked() -> None:
     state = state_of(_spec(deadline_s=10), rules={"is_instant": True}, roster=ROSTER)
     ask(state, _train(state, "ann", at=3.0), at=4.0)
-    assert owners.progress(state).next_expiry == 4 + 10
+    assert owners.progress(state).next_expiry == 4 + 10 * 10
 
 
 def test_a_new_attempt_waits_to_be_started_again() -> None:

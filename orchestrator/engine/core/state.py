@@ -382,6 +382,11 @@ class RunState:
         merges = groups.lag(self.rounds, of.group, of.base)
         return self.spec.max_staleness + 1 if merges is None else merges
 
+    def is_outdated(self, task: OpenTask) -> bool:
+        """Whether a task lags too far. A simulated dropout never goes offline, so this is what frees its slot."""
+        lag = self.lag(task)
+        return lag > self.spec.max_staleness or (lag > self.spec.kept_versions and self.rules.simulation.drops(task))
+
     def training_clients(self) -> list[str]:
         """Return the clients that have an open task to train."""
         return [client for task in self.tasks_that("train") for client in task.clients]

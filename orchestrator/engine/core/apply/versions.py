@@ -119,7 +119,8 @@ def _keep_latest(state: RunState, merged: facts.Merged, counted: list[Accepted])
         state.latest |= {update.client: update for update in counted}
     if state.spec.keep_latest and not state.rules.ensembles:
         oldest = state.version + 1 - 2 * state.spec.kept_versions * len(state.roster.members)
-        active = {*state.training_clients(), *state.accepted_clients(), *(update.client for update in counted)}
+        working = {*state.training_clients(), *state.accepted_clients(), *(update.client for update in counted)}
+        active = working if state.spec.max_staleness else set()
         state.latest = {name: one for name, one in state.latest.items() if one.base >= oldest or name in active}
     return {"stand_ins": stand_ins} if stand_ins else {}
 
@@ -247,10 +248,11 @@ def void(state: RunState, voided: facts.Voided) -> Iterator[JournalEntry]:
 def expire_outdated(state: RunState, outdated: facts.Outdated) -> Iterator[JournalEntry]:
     """Give up the training tasks whose answer would no longer be admitted."""
     for task in state.tasks_that("train"):
-        if state.lag(task) > state.spec.max_staleness:
+        if state.is_outdated(task):
             cause = Cause.TOO_STALE if task.group in state.rounds else Cause.MOVED
             yield from records.expire_task(state, task, cause.reason(), outdated.at)
-            state.ledger.excuse(task.clients)
+            if not state.rules.simulation.drops(task):
+                state.ledger.excuse(task.clients)
     for task in state.tasks_that("train"):
         if all(state.has_moved(task, client) for client in task.clients):
             yield from records.expire_task(state, task, Cause.MOVED.reason(), outdated.at)
