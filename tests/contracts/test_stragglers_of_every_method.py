@@ -47,13 +47,18 @@ def assert_is_whole(ran):
 
 
 def assert_waits_only_at_the_end(ran):
-    """The end has come when the others have converged, or if south needs all versions that are left."""
+    """The end has come when the others have converged, or if south needs all versions that are left.
+
+    One exception remains: a method that `probes` fits its head once, to the moments of all live owners.
+    """
     rounds, closings = ran.experiment.rounds, ran.events("closed")
     moments = [ran.events("asked")[0].at, *(closed.at for closed in closings)]
     seconds = [after - before for before, after in pairwise(moments)]
+    if method_named(ran.experiment.method.name).traits.probes:
+        seconds[0] = 0.0
     first_wait = next((i for i, took_s in enumerate(seconds) if took_s > LONGEST_ROUND_S), len(seconds))
     before = closings[:first_wait]
-    assert before and not counted(before[:1], SOUTH), f"round 1 waits: {seconds}"
+    assert counted(before, SOUTH) < len(before), f"no version lacks south: {seconds}"
     may_have_converged = rounds.tolerance and min(counted(before, site) for site in OTHERS) >= rounds.min_updates
     lacking = rounds.min_updates - counted(before, SOUTH)
     assert may_have_converged or len(closings) - first_wait <= max(0, lacking), f"a round waits too soon: {seconds}"

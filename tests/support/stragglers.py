@@ -39,7 +39,7 @@ FAST_S, SLOW_S = 2.0, 40.0
 """The seconds of a training task. Other tasks take no time."""
 SHORT = 8
 """The versions of a shortened run."""
-SPLIT = ("train",) * 7 + ("val", "test", "test")
+SPLIT = ("train",) * 5 + ("val",) * 4 + ("test",)
 """Of the images of each colour. Other labels leave it as it is."""
 LATEST_S = 200.0
 """A late site comes when version 1 is committed, or else after so many seconds."""
