@@ -32,6 +32,7 @@ from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.schemas.errors import BusError, ConfigError, StoreError
 from quorate.schemas.run_records import OpenTask
+from quorate.workers.celery_worker import Process
 from tests.stack.servers import needed
 from tests.stack.sites import exported
 from tests.support.messages import DESCRIBE_TASK
@@ -195,6 +196,12 @@ def test_a_heartbeat_counts_only_for_tasks_of_its_site(operator: Operator) -> No
     simulator = Simulator.of(plan(experiment()), virtual=False)
     monitor = LivenessMonitor("r", RedisState(operator.url), CeleryBus(operator.url, WallClock()), simulator)
     assert monitor.check(tasks, 0.0)[0] == tasks[:1]
+
+
+def test_a_stopped_site_can_tell_whether_the_run_hears_its_task(operator: Operator) -> None:
+    process = Process("w", "clinic", is_confined=True, _stores=(None, SiteState(operator.site()[0], "clinic")))
+    process.beat("r", "heard", 1)
+    assert [process.is_worth_finishing("r", task, 1) for task in ("heard", "unheard")] == [True, False]
 
 
 def test_a_claim_keeps_out_a_second_worker_until_it_is_released(operator: Operator) -> None:
