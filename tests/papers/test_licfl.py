@@ -1,6 +1,7 @@
 """LICFL and ALICFL (arXiv 2407.17999) against their invariants, numbers derived here."""
 
 import math
+import sys
 
 import pytest
 import torch
@@ -8,6 +9,7 @@ import torch
 from quorate.compute.tensors import Tensors, fingerprint
 from quorate.infra.plugins import load
 from quorate.learning.method import State
+from quorate.learning.methods._clustering import by_silhouette
 from quorate.learning.methods._fedopt import RULES
 from quorate.learning.methods.licfl import FIRST, MOST_KEPT, Licfl
 from quorate.orchestrator.aggregators.mean import Mean
@@ -139,6 +141,20 @@ def test_a_newcomer_is_placed_with_those_whose_updates_are_like_its_own_and_move
     assert {c: then.assignment[c] for c in early} == dict(first.assignment)
     for group in first.tensors:
         assert fingerprint(first.tensors[group]) == fingerprint(then.tensors[group])
+
+
+@pytest.mark.parametrize(("owners", "number"), [(3, 2), (4, 2), (4, 3), (6, 3), (12, 2)])
+def test_few_owners_get_the_clusters_of_k_means_without_its_slow_import(
+    owners: int, number: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rows = torch.cat(
+        [planted(1, len(own), seed=n + 1) for n, own in enumerate(torch.arange(owners).tensor_split(number))]
+    )
+    expected = [n for n, own in enumerate(torch.arange(owners).tensor_split(number)) for _ in own]
+    monkeypatch.setitem(sys.modules, "sklearn.cluster", None)
+    monkeypatch.setitem(sys.modules, "sklearn.metrics", None)
+    assert by_silhouette(rows, number) == expected
+    assert by_silhouette(rows, owners) == list(range(owners))
 
 
 def members(state: State) -> list[list[str]]:

@@ -6,6 +6,7 @@ Imports scikit-learn only when needed, because that takes seconds.
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
+from itertools import product
 
 import torch
 
@@ -20,6 +21,8 @@ MAX_DISTANCE = 2.0
 """Rows farther from the median than this multiple of the median distance are outliers."""
 COLUMNS = 2**14
 """Columns that are sorted at a time, because sorting takes several times their memory."""
+FEW_LABELLINGS = 4096
+"""Trying so many takes milliseconds, so a small federation does without scikit-learn."""
 SAME_WEIGHT, MOST_CLUSTERS = 1e-6, 20
 """Rows that differ by less count as equal, and the most clusters that `by_silhouette` tries."""
 
@@ -116,9 +119,20 @@ def _gap(values: torch.Tensor, most: int) -> int:
 
 
 def _k_means(rows: torch.Tensor, number: int) -> list[int]:
+    if number ** len(rows) <= FEW_LABELLINGS:
+        return _best_labelling(rows, number)
     from sklearn.cluster import KMeans  # noqa: PLC0415
 
     return [int(label) for label in KMeans(number, n_init=10, random_state=0).fit(rows.numpy()).labels_]
+
+
+def _best_labelling(rows: torch.Tensor, number: int) -> list[int]:
+    """The optimum of k-means, by trying all. It has the largest sum of |sum of a cluster|^2 / its size."""
+    labellings = torch.tensor(list(product(range(number), repeat=len(rows))))
+    members = torch.nn.functional.one_hot(labellings, number).double().mT
+    sizes = members.sum(dim=2)
+    scores = ((members @ rows.double()).square().sum(dim=2) / sizes.clamp(min=1)).sum(dim=1)
+    return [int(label) for label in labellings[scores.argmax()]]
 
 
 def _renumber(labels: list[int]) -> list[int]:
@@ -154,13 +168,13 @@ def by_silhouette(rows: torch.Tensor, number: int | None) -> list[int]:
 
     Equal rows are always in one cluster. Clusters are numbered in the order of their first members.
     """
-    from sklearn.metrics import silhouette_score  # noqa: PLC0415
-
     _, same = torch.unique((rows / SAME_WEIGHT).round(), dim=0, return_inverse=True)
     distinct = int(same.max()) + 1
     if number is not None and number < distinct:
         return _renumber(_k_means(rows, number))
     if number is not None or distinct <= 2:
         return _renumber(same.tolist())
+    from sklearn.metrics import silhouette_score  # noqa: PLC0415
+
     found = [_k_means(rows, k) for k in range(2, min(distinct, len(rows) - 1, MOST_CLUSTERS) + 1)]
     return _renumber(max(found, key=lambda labels: float(silhouette_score(rows.numpy(), labels))))

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from quorate.orchestrator.engine.core import owners, stragglers, variants
 from quorate.orchestrator.engine.core.state import RunState
+from quorate.schemas.messages import ALL
 
 
 @dataclass(frozen=True)
@@ -38,11 +39,16 @@ def _in_step(state: RunState, groups: list[str], now: float) -> Turns:
     stuck = [group for group in by_age if variants.is_stuck(state, group, now)]
     queue = [group for group in by_age if group not in stuck][: state.versions_left]
     served = queue[:1]
-    for group in queue[1:]:
+    for group in () if _may_regroup(state, queue) else queue[1:]:
         if not state.rounds[group].batches and owners.round_numbers(state, group).in_flight > owners.free_slots(state):
             break
         served.append(group)
     return Turns(served + stuck, queue[:1])
+
+
+def _may_regroup(state: RunState, queue: list[str]) -> bool:
+    """Whether owners take turns to get their variants. Whom a round asks then depends on when it gets its slots."""
+    return ALL in queue and state.spec.in_flight < len(state.roster.sites)
 
 
 def _at_own_pace(state: RunState, groups: list[str], now: float) -> Turns:
