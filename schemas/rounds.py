@@ -79,7 +79,8 @@ class Rounds(Frozen):
     by less than this. `logistic` ends sooner beside a slow owner if it converges fast
     (docs/reference/how-logistic-works.md). For FedCLIP's preset `narrow`, it bounds the error on the training
     images instead. Methods other than this and `logistic` make all versions.
-    min_updates: how often each live owner must contribute. The last rounds wait for those that have not.
+    min_updates: how often each live owner must contribute. The last rounds wait for those that have not. With k
+    variants of the model, an owner needs a k-th of them in its own, and at least one.
     keep_latest: while a slow owner works, its latest update stands in for it in every version. Late updates then get no
     discount by default. Most methods have it, but not with privacy per owner, `at_arrival` or `mix`. Secure aggregation
     needs `secure_aggregation.running_sum` for it.

@@ -7,6 +7,7 @@ them. The other modules answer questions about the state:
     owners       who may be asked, who is needed, and how far a round is
     round_rule   whether a round closes, waits or is retried
     stragglers   for which slow owners a round stays open, and when the model has settled
+    variants     how several models share the versions
     site         the record of a site; `site_status` derives its status
     pauses       when the run pauses for absent sites, and how long
     admission    why an update cannot count
