@@ -314,7 +314,8 @@ class Experiment(Frozen):  # noqa: PLW1641  its parameters are dicts, so it has 
             continued = continued._inheriting(stored, ["model.prompts", "model.inner_blocks", "model.standardise"])
             continued = with_values(continued, {"model.classes": self.model.classes or stored.model.classes})
         if "defaults" in stored.legacy and self._written is not None:
-            once_chosen = continued._inheriting(stored, ["evaluate.per_class", "rounds.restart"])
+            of_rounds = ("restart", "max_staleness", "min_updates", *(COUNTS if self.data else ()))
+            once_chosen = continued._inheriting(stored, ["evaluate.per_class", *(f"rounds.{key}" for key in of_rounds)])
             return once_chosen._with_choices_of(stored, self._written)
         return continued._with_sizes_of(stored)
 

@@ -137,7 +137,7 @@ def test_a_file_that_writes_another_value_does_not_continue_a_run(expected, name
         ("plain", "method", {"params": {"lr": 1e-7}}),
         ("plain", "model", {"prompts": ["a sketch of a {}"]}),
         ("plain", "evaluate", {"patience": 9}),
-        ("0.39-fedclip", "rounds", {"min_updates": 1}),
+        ("0.39-fedclip", "rounds", {"retries": 9}),
     ],
 )
 def test_a_file_from_which_a_key_was_deleted_does_not_continue_a_run(expected, name, section, deleted):

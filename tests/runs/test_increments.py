@@ -18,7 +18,7 @@ from tests.support.toys import paint
 UNEVEN = {"latency": {"name": "lognormal", "params": {"sigma": 0.2, "jitter": 1}}}
 AT_QUORUM = {"versions": 12, "quorum": 3, "floor": 2, "max_staleness": 4, "staleness": "constant"}
 IMPATIENT = AT_QUORUM | {"min_updates": 0, "tolerance": None}
-"""A slow owner has one deadline, and the run makes all its versions."""
+"""The run makes all its versions, and waits for nobody at its end."""
 
 
 @pytest.fixture(scope="module")
@@ -43,7 +43,7 @@ def assert_sums_match_clients(root, clients=4):
 
 @pytest.mark.parametrize("masked", [False, True])
 def test_late_answers_count_and_a_change_that_is_sent_twice_counts_once(images, tmp_path, masked):
-    rounds = IMPATIENT | {"versions": 20, "deadline_s": 1.5, "retries": 20}
+    rounds = IMPATIENT | {"versions": 20, "deadline_s": 1.5, "task_s": 1.5, "retries": 20}
     outcome = run(logistic(images, rounds, simulate=UNEVEN, secure_aggregation=masked), tmp_path)
     assert outcome.report.status == "finished" and bool(events(outcome.events, "late")) != masked
     refusal = "counted" if masked else "has made this change"  # masked rounds wait, so both answers have one base
@@ -108,7 +108,9 @@ def test_with_masks_every_version_waits_for_all(images, tmp_path):
 
 
 def test_with_masks_no_first_update_is_unmasked_after_version_1(images, tmp_path):
-    made = logistic(images, IMPATIENT | {"retries": 0}, simulate=UNEVEN, secure_aggregation=True)
+    (tmp_path / "trace.yaml").write_text("flat-0: 3.5")
+    simulate = {"latency": {"name": "trace", "params": {"file": tmp_path / "trace.yaml"}}}
+    made = logistic(images, IMPATIENT | {"retries": 0, "task_s": 2}, simulate=simulate, secure_aggregation=True)
     outcome = run(made, tmp_path)
     (late,) = [e.client for e in events(outcome.events, "rejected") if e.facts["reason"] == "first update"]
     assert outcome.report.ledger[late].asked == 1

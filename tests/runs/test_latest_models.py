@@ -70,22 +70,21 @@ def sites(images, tmp_path, monkeypatch):
 
 
 def test_each_version_is_the_mean_of_the_owners_latest_models(sites):
-    outcome = sites.run(joint(method=HALFWAY))
-    # South is asked at versions 0 and 4, and its models arrive in versions 4 and 8.
-    x, models = [0.0], {}
-    for version in range(1, 9):
-        models |= {name: (x[-1] + GOALS[name]) / 2 for name in ("east", "north")}
-        if version % 4 == 0:
-            models["south"] = (x[version - 4] + GOALS["south"]) / 2
+    sites.seconds = {"east": 1, "north": 1, "south": 2.4}
+    outcome = sites.run(joint(ROUNDS | {"grace_s": 0}, method=HALFWAY))
+    x, models, absent = [0.0], {}, []
+    for closed in events(outcome.events, "closed"):
+        bases = dict(closed.facts["updates"])
+        models |= {name: (x[base] + GOALS[name]) / 2 for name, base in bases.items()}
         x.append(sum(models.values()) / len(models))
+        absent.append(sorted(models.keys() - bases.keys()))
     assert float(outcome.tensors["all"]["x"]) == pytest.approx(x[-1])
-    assert stand_ins(outcome) == [[]] * 4 + [["south"]] * 3 + [[]]
-    assert [task.base for site, task in sites.done if (site, task.kind) == ("south", "train")] == [0, 4]
+    assert stand_ins(outcome) == absent and absent.count(["south"]) >= 2
     assert not events(outcome.events, "lost", "rejected")
 
 
 def test_a_dead_sites_model_leaves_the_mean(sites):
-    sites.seconds, sites.troubles = {}, [Trouble("south", "train", 2, inf)]
+    sites.seconds, sites.troubles = {"east": 3, "north": 3}, [Trouble("south", "train", 2, inf)]
     outcome = sites.run(joint(ROUNDS | {"versions": 20}, method=HALFWAY))
     assert stand_ins(outcome) == [[]] * 2 + [["south"]] * 3 + [[]] * 15
     assert float(outcome.tensors["all"]["x"]) == pytest.approx((GOALS["east"] + GOALS["north"]) / 2, abs=0.01)
@@ -102,12 +101,13 @@ def test_without_a_slow_site_the_key_changes_nothing(images, tmp_path):
 @pytest.mark.slow
 def test_a_run_beside_a_slow_site_takes_a_fraction_of_the_time(images, tmp_path):
     kept, waiting = (
-        Federation(tmp_path / str(keeps), images, seconds=dict(SLOW))
-        .run(joint(ROUNDS | {"versions": 20, "keep_latest": keeps}))
+        Federation(tmp_path / str(quorum), images, seconds=dict(SLOW))
+        .run(joint(ROUNDS | {"versions": 20, "min_updates": 5, "quorum": quorum}))
         .report
-        for keeps in (True, False)
+        for quorum in (2, 3)
     )
-    assert (kept.version, kept.ledger["south"].late, waiting.ledger["south"].accepted) == (20, 5, 20)
+    south = kept.ledger["south"]
+    assert (kept.version, south.accepted + south.late, waiting.ledger["south"].accepted) == (20, 5, 20)
     assert kept.virtual_seconds < 0.4 * waiting.virtual_seconds
 
 
@@ -165,20 +165,20 @@ def said(experiment):
         ({"transforms": ["momentum"]}, "a transform mixes each update with earlier ones"),
     ],
 )
-def test_a_run_that_cannot_keep_models_refuses_the_key_or_waits_and_says_why(changes, reason):
+def test_a_run_that_cannot_keep_models_refuses_the_key_and_waits_only_with_protection(changes, reason):
     with pytest.raises(ConfigError, match=f"rounds.keep_latest is true, but {reason}"):
         joint(**changes)
     experiment = joint({"versions": 8, "min_updates": 1}, **changes)
     assert not experiment.rounds.keep_latest
-    assert f"Each round waits for the slowest site, because {reason}." in said(experiment)
+    assert ("Each round waits for the slowest site" in said(experiment)) == experiment.is_protected
     forced = experiment.model_copy(update={"rounds": experiment.rounds.model_copy(update={"keep_latest": True})})
     with pytest.raises(ConfigError, match=reason):
         plan(forced)
 
 
 def test_check_says_what_a_slow_site_does():
-    assert "once in 4 versions" in said(joint({}))
-    assert "with rounds.keep_latest: true" in said(joint({"min_updates": 1, "keep_latest": False}))
+    assert "latest model stays in the mean" in said(joint({}))
+    assert "because the quorum needs every owner" in said(joint({"quorum": 3}))
     assert "slow" not in said(joint({"min_updates": 3}, method="logistic"))
     assert said(joint({"min_updates": 0, "max_staleness": 0, "in_flight": 3, "quorum": 2, "floor": 2})) == ""
 

@@ -111,9 +111,11 @@ def test_a_parameter_that_would_couple_patients_is_refused(images: Path, written
 
 @pytest.mark.slow
 def test_a_late_update_of_the_opening_counts_in_no_later_round(tmp_path: Path, images: Path) -> None:
-    """Only without `min_updates` does the opening go on without a slow owner."""
+    """The opening goes on without a slow owner only when its task has timed out."""
     rounds = {"versions": 12, "in_flight": 4, "quorum": 2, "floor": 1, "grace_s": 0, "max_staleness": 3}
-    outcome = run(small(images, privacy=PRIVACY, rounds=rounds | {"min_updates": 0}, simulate=SLOW), tmp_path)
+    outcome = run(
+        small(images, privacy=PRIVACY, rounds=rounds | {"min_updates": 0, "task_s": 1.5}, simulate=SLOW), tmp_path
+    )
     late = [event.facts["base"] for event in events(outcome.events, "late")]
     rejected = [event.facts["base"] for event in events(outcome.events, "rejected")]
     assert min(late) >= 3  # the opening has a quarter of the rounds

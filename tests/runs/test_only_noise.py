@@ -72,12 +72,12 @@ def test_shared_noise_keeps_the_floor_for_which_the_shares_are_sized():
 
 
 @pytest.mark.slow
-def test_a_slow_site_counts_in_round_1_and_in_every_second_version_without_holding_up_the_rest(sites):
+def test_a_slow_site_counts_in_most_versions_without_holding_up_the_rest(sites):
     sites.seconds = dict.fromkeys(FOUR, 1.0) | {"south": SLOW_S}
     outcome = sites.run(private())
     has_counted = ["south" in owners for owners in members(outcome)]
-    assert has_counted == [True, False] * 4 + [True, True]
-    assert outcome.report.ledger["south"].late == 4 and not outcome.report.wasted_share and not outcome.report.warnings
+    assert has_counted == [False] * 4 + [True] * 6
+    assert outcome.report.ledger["south"].late == 1 and not outcome.report.wasted_share and not outcome.report.warnings
     assert training_s(outcome) <= 0.75 * VERSIONS * SLOW_S
     closed_at = [event.at for event in outcome.events if event.event == "closed"]
     assert closed_at[3] - closed_at[2] == pytest.approx(1 + private().rounds.grace_s)  # it is known to be slow

@@ -21,13 +21,13 @@ DOCS = Path(__file__).parents[2] / "docs"
         ("logistic", "captions", "no"),
         ("fedclip", "cross-validation", "yes"),
         ("fedclip", "secure aggregation", "yes: no folds"),  # a running sum keeps a slow site's latest model
-        ("fedclip", "privacy per owner", "yes: preset `default`, rounds wait, no folds"),
+        ("fedclip", "privacy per owner", "yes: preset `default`, no folds"),
         ("fedclip", "multi-label data", "yes: preset `default`, no folds"),
         ("fedavg", "privacy per image", "yes"),  # it takes noisy steps
         ("ridge", "privacy per image", "no"),  # its sums must be exact
         ("fedavg", "cross-validation", "no"),
         ("licfl", "secure aggregation", "no"),  # it clusters single updates
-        ("feddf", "slow sites", "rounds wait"),  # it runs at sites, if it gets public images
+        ("feddf", "slow sites", "others go on"),  # it runs at sites, if it gets public images
         ("centralised", "slow sites", "simulation only"),
         ("centralised", "multi-label data", "yes"),
         ("zero_shot", "slow sites", "no rounds"),
