@@ -70,6 +70,11 @@ class WaitingEvent(Facts):
         return KEY_HOLDER in self.troubles
 
     @property
+    def pause(self) -> str:
+        """For whom the run is paused; empty if it is not."""
+        return f"paused: waiting for {', '.join(self.who)}" if self.paused or self.lacks_key_holder else ""
+
+    @property
     def because(self) -> str:
         """The reasons as they follow the names, with a space in front; empty if there are none."""
         return f" because {' and '.join(self.reasons)}" if self.reasons else ""

@@ -1,6 +1,7 @@
 """The process that runs one submitted run for the service, and leaves its progress in the spool."""
 
 import contextlib
+import faulthandler
 import importlib
 import os
 import signal
@@ -8,17 +9,19 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
 from quorate.infra import logs, settings
 from quorate.infra.libraries import loading_torch
 from quorate.infra.local import warm_start
+from quorate.infra.queues.hang_watch import send_pulses_to
 from quorate.infra.runtime import connect_state
 from quorate.infra.terminal.formatting import one_line
 from quorate.orchestrator.monitoring.time_left import versions_after
 from quorate.orchestrator.service.spool import Ending, Job, Progress, Submission
-from quorate.orchestrator.service.supervisor import OUTAGE
+from quorate.orchestrator.service.supervisor import OUTAGE, PULSES
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, ConfigError, DataError, QuorateError, SettingsError
 from quorate.schemas.events import DeliveredEvent, first
@@ -134,6 +137,9 @@ def main(folder: str) -> int:
     job = Job(Path(folder))
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     threading.Thread(target=_end_with_service, daemon=True).start()
+    if pulses := os.environ.pop(PULSES, ""):
+        send_pulses_to(Connection(int(pulses), readable=False))
+    faulthandler.register(signal.SIGUSR1, file=2)  # the service asks where it hangs
     logs.setup("error")  # the journal has the warnings of a worker in this process
     try:
         with job.as_loop():

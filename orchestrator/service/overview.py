@@ -31,15 +31,16 @@ NO_ROOM = "room on the coordinator's disk"
 
 
 def obstacle(spool: Spool, job: Job) -> str:
-    """What an open job waits for while it has no loop; empty if it has one, or gets one in a moment."""
-    if job.has_loop():
+    """What an open job waits for while no loop works on it; empty if one does, or will in a moment."""
+    frozen = job.frozen_loop()
+    if job.has_loop() and not (frozen or job.problem()):
         return ""
     service = spool.service()
     if service is None:
         return advise("the service, which does not run ({} starts it)", Either(Command("up"), Command("service")))
     if need := service.lacks(job.submission()):
         return str(need)
-    if problem := job.problem():
+    if problem := job.problem() or (frozen and "its loop is frozen"):
         return f"a restart ({problem})"
     is_full = sum(other.has_loop() for other in spool.jobs()) >= service.max_runs
     return f"its turn (the service takes {counted(service.max_runs, 'run')} at a time)" if is_full else ""

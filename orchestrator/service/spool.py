@@ -5,7 +5,7 @@ spare.log                     the output of a loop before it has a run
 runs/<run>/submission.json    what was submitted last
 runs/<run>/cancelled          the id of a submission that is to stop
 runs/<run>/finishing          the id of one that is to score its last version and end
-runs/<run>/loop.lock          locked while a loop runs; loop.log has its output
+runs/<run>/loop.lock          locked while a loop runs, and names its process; loop.log has its output
 runs/<run>/events.jsonl       the events of all its loops; progress.json sums them up
 runs/<run>/problem            why the last loop has stopped, until the next one starts
 runs/<run>/ending.json        how a submission has ended
@@ -25,6 +25,7 @@ from pydantic import BeforeValidator, Field, ValidationError
 from quorate.infra.disk import files
 from quorate.infra.disk.file_locks import has_owner, locked
 from quorate.infra.disk.file_status import exists
+from quorate.infra.local.frozen_processes import is_frozen
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
 from quorate.orchestrator.storage.keys import valid_run_name
 from quorate.orchestrator.storage.run_listing import runs_with
@@ -220,12 +221,20 @@ class Job:
         """Whether a loop of the service works on the run."""
         return _is_locked(self.folder / "loop.lock")
 
+    def frozen_loop(self) -> int | None:
+        """The process of its loop, if that is frozen."""
+        pid = _text(self.folder / "loop.lock") if self.has_loop() else ""
+        return int(pid) if pid.isdecimal() and is_frozen(int(pid)) else None
+
     @contextmanager
     def as_loop(self) -> Iterator[None]:
         """Be the loop of the run while the block runs. Waits for an earlier one that is just ending."""
-        with (self.folder / "loop.lock").open("ab") as lock:
+        with (self.folder / "loop.lock").open("ab", buffering=0) as lock:
             while not locked(lock):
                 time.sleep(0.1)
+            with suppress(OSError):  # on a full disk the lock is still valid
+                lock.truncate(0)
+                lock.write(b"%d" % os.getpid())
             yield
 
 

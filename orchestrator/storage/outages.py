@@ -11,10 +11,11 @@ import structlog
 from tenacity import RetryCallState, Retrying, retry_if_exception_type, stop_after_delay, wait_exponential
 
 from quorate.infra.object_store.blobs import BlobStore
+from quorate.infra.queues.hang_watch import pulse
 from quorate.infra.terminal.formatting import echo
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.journal import Journal
-from quorate.orchestrator.storage.lease import Lease
+from quorate.orchestrator.storage.lease import UNLEASED_S, Lease
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import BlobUnavailable, BusError, KeyHolderUnavailable, QuorateError, StoreUnavailable
 from quorate.schemas.messages import TaskFailure
@@ -56,6 +57,7 @@ def with_retries(call: Callable[[], T], limit_s: float) -> T:
     """
 
     def announce(state: RetryCallState) -> None:
+        pulse(UNLEASED_S)
         if state.outcome and state.attempt_number == 1:
             echo(f"warning: {state.outcome.exception()}; waiting for it, at most {limit_s:g} s", err=True)
 

@@ -100,7 +100,7 @@ def _only_at_site(catalog: RunCatalog, name: str) -> list[dict[str, Any]]:
 def _print_run(catalog: RunCatalog, run: RunTimeline, *, verbose: bool) -> None:
     """Print the answer, and with verbose each version and all figures."""
     console, started = formatting.stdout(), None
-    if run.report is None and run.status not in ("running", "unfinished"):  # it has ended, but only the store has it
+    if run.report is None and run.has_ended:  # it has ended, but only the store has it
         events = catalog.events(run.run)
         started = first(events, StartedEvent)
         with suppress(RunFailed):  # it was cancelled while no loop was there to record that

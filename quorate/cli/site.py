@@ -125,9 +125,9 @@ def list_sites(as_json: bool = False) -> None:
         click.echo(json.dumps([asdict(status) for status in statuses], indent=2))
     elif statuses:
         stdout().print(table((*site_rows.HEAD, "model"), map(site_rows.cells_with_model, statuses), left=5))
-        for name, waiting in waits.items():
-            if line := waiting.line():
-                print_lines(stdout(), f"{name}: {one_line(line, 600)}", wrap=True)
+        for run in runs:
+            if run.holdup:
+                print_lines(stdout(), f"{run.run}: {one_line(run.holdup, 600)}", wrap=True)
         for remark in remarks(announced_terms(operator_settings(), folder.sites())):
             echo(remark)
     else:

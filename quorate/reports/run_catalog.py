@@ -15,6 +15,7 @@ from pydantic import ValidationError
 
 from quorate.infra.clock import WallClock
 from quorate.infra.disk.file_status import exists
+from quorate.infra.local.frozen_processes import is_frozen
 from quorate.infra.object_store.blobs import BlobStore
 from quorate.infra.runtime import connect_blobs, connect_state, connect_stream
 from quorate.infra.settings import Settings
@@ -24,7 +25,7 @@ from quorate.orchestrator.outcome.absences import saved_report
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits, JournalReader
 from quorate.orchestrator.storage.journal import read_ends, read_journal, read_short_names
-from quorate.orchestrator.storage.lease import LEASE_S
+from quorate.orchestrator.storage.lease import LEASE_S, last_holder, local_process
 from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
@@ -169,16 +170,25 @@ class RunCatalog:
         return True
 
     def _with_state(self, run: RunTimeline) -> RunTimeline:
-        """The run with whom it waits for; or as cancelled, if that was asked for and no loop is there to record it."""
-        if run.status == "running":
-            waiting = self._try(lambda: read_waiting(self.state, run.run, run.version))
-            opened = without_delayed(run.open, waiting.simulated) if run.open and waiting else run.open
-            return run.model_copy(update={"waiting": waiting, "open": opened})
-        if run.status != "unfinished":
+        """The run with what keeps it; or as cancelled, if that was asked for and no loop is there to record it."""
+        if run.has_ended:
             return run
-        if not self._try(lambda: self.state.flagged(run.run, "cancel")):
-            return run
-        return run.model_copy(update={"status": "cancelled", "reason": f"run {run.run} was cancelled"})
+        if run.owner and (pid := local_process(run.owner.name)) and is_frozen(pid):
+            reason = f"its loop is frozen: `kill -CONT {pid}` lets it go on"
+            return run.model_copy(update={"status": "unfinished", "reason": reason})
+        if run.owner:
+            return self._with_waiting(run)
+        if self._try(lambda: self.state.flagged(run.run, "cancel")):
+            return run.model_copy(update={"status": "cancelled", "reason": f"run {run.run} was cancelled"})
+        if loop := self._try(lambda: last_holder(self.state, run.run)):
+            return run.model_copy(update={"reason": f"its loop {loop} has lost its lease, so it hangs or was killed"})
+        return run
+
+    def _with_waiting(self, run: RunTimeline) -> RunTimeline:
+        waiting = self._try(lambda: read_waiting(self.state, run.run, run.version))
+        opened = without_delayed(run.open, waiting.simulated) if run.open and waiting else run.open
+        pause = {"status": "paused", "reason": waiting.pause} if waiting and waiting.pause else {}
+        return run.model_copy(update={"waiting": waiting, "open": opened, **pause})
 
     def _committed(self, commits: Commits) -> tuple[Commit | None, TimelineBuilder]:
         """The last commit and the rounds up to it. A running loop may commit in between: then read again."""

@@ -85,7 +85,7 @@ def grid_of(run: RunTimeline) -> Grid:
     """The grid of a run, with its owners by name."""
     is_open = bool(run.open and outcomes([run.open]))
     rounds = [*run.rounds, run.open] if run.open and is_open else list(run.rounds)
-    cells = dict(_cells(rounds, run.open if run.status == "running" else None))
+    cells = dict(_cells(rounds, run.open if run.has_loop else None))
     if run.waiting and run.waiting.lacks_key_holder:  # their answers may have come since the loop last listened
         cells |= {at: Cell(cell.version, "unread") for at, cell in cells.items() if cell.state in ("working", "asked")}
     shown, notes = rounds[-VERSIONS:], _notes(run)

@@ -66,8 +66,7 @@ def row_of(catalog: RunCatalog, spool: Spool, name: str, to_do: list[Action], *,
     if summary.status == "unfinished" and catalog.problem:
         remark = "it may be running: a store does not answer"
     if summary.report is None:
-        doing = summary.waiting.line() if summary.waiting else ""
-        return Row(summary, (None, None), remark, doing=doing).with_scores(catalog.latest_scores(summary))
+        return Row(summary, (None, None), remark, doing=summary.holdup).with_scores(catalog.latest_scores(summary))
     mean, worst, measure = catalog.scores(summary)
     row = Row(summary, (mean, worst), remark, measure, tuple(summary.report.left_out))
     if mean is None and summary.status != "finished":  # it has ended between two evaluations
@@ -142,16 +141,18 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
     elif job.is_cancelled():
         status, remark = "cancelled", ""
     elif any((action.kind, action.who) == ("disk", COORDINATOR) for action in to_do):
-        status = "running" if job.has_loop() else "unfinished"
+        status = "paused" if job.has_loop() else "unfinished"
         reason = remark = f"waits for {NO_ROOM}"
     elif waits_for := obstacle(spool, job):
-        status, remark = "unfinished", f"waits for {waits_for}"
+        status = "unfinished"
+        reason = remark = f"waits for {waits_for}"
     else:
         status = "running"
         waiting = progress.waiting_now() if progress else WaitingEvent()
         doing = waiting.line()
-        if waiting.paused:
-            reason = remark = f"paused: waiting for {', '.join(waiting.who)}"
+        if waiting.pause:
+            status = "paused"
+            reason = remark = waiting.pause
         elif waiting.on_hold:
             remark = f"{held_model(is_protected=waiting.is_protected)} is ready"
         elif progress and progress.is_delivered:
@@ -168,6 +169,8 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
 
 
 def _remark(s: RunTimeline) -> str:
+    if s.owner and s.status != "running":
+        return s.reason
     if s.owner:
         return f"owned by {s.owner.name}" + ("" if s.owner.silent_s is None else f", silent {s.owner.silent_s:.1f} s")
     if s.status == "unfinished":

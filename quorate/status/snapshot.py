@@ -139,7 +139,7 @@ class Snapshots:
     def _holdups(self, found: Snapshot, known: list[Action]) -> Iterator[str]:
         """What keeps runs from going on, although no loop says so: it does not know yet, or there is none."""
         absent = {site.name: CURES[site.state] for site in found.sites if site.state in CURES}
-        for run in (detail.run for detail in found.details if detail.row.run.status == "running"):
+        for run in (detail.run for detail in found.details if detail.row.run.has_loop):
             named = {action.who for action in known if action.run == run.run}
             for site in sorted((absent.keys() - named).intersection(run.waiting.sites if run.waiting else ())):
                 yield f"to do at {site}: {absent[site]}, because run {run.run} waits for it"
@@ -153,14 +153,17 @@ class Snapshots:
         """Empty for a submitted run that only waits for its turn."""
         name, job = row.run.run, self._spool.job(row.run.run)
         with suppress(QuorateError, OSError):  # it may have been deleted since its row was read
+            if not job.is_open() and row.run.owner:
+                return f"run {name}: {row.run.reason}"
             if not job.is_open():
                 return advise(
-                    "run {} was interrupted: `{}` or `{}`",
+                    "run {} was interrupted{}: `{}` or `{}`",
                     name,
+                    f" ({row.run.reason})" if row.run.reason else "",
                     Command("run", Flag("resume", name)),
                     Command("cancel", name),
                 )
-            if self._spool.service() is None or job.problem():
+            if self._spool.service() is None or job.problem() or job.frozen_loop():
                 return f"run {name} {row.remark}"
         return ""
 
@@ -173,7 +176,7 @@ class Snapshots:
         if self._catalog.problem and _has_lost_sight(found, rows, stored):
             problems.append(self._catalog.problem)
             return found
-        rows.sort(key=lambda row: (row.run.status != "running", -(row.run.began or time.time())))
+        rows.sort(key=lambda row: (not row.run.has_loop, -(row.run.began or time.time())))
         for row in _with_grids([row for row in rows if row.run.run in stored]):
             with _noting(row.run.run, problems):
                 details.append(self._detail(row))
@@ -218,13 +221,13 @@ class Snapshots:
 def _has_lost_sight(before: Snapshot, now: list[Row], stored: frozenset[str]) -> bool:
     """Whether a run that was running is gone or has no loop. That is how it looks while a store does not answer."""
     visible = {row.run.run for row in now if row.run.status != "unfinished"} & stored
-    return any(row.run.status == "running" and row.run.run in before.stored - visible for row in before.rows)
+    return any(row.run.has_loop and row.run.run in before.stored - visible for row in before.rows)
 
 
 def _with_grids(rows: list[Row]) -> list[Row]:
-    """The running runs, and of the others the one with the latest event."""
-    running = [row for row in rows if row.run.status == "running"]
-    others = sorted((row for row in rows if row.run.status != "running"), key=lambda row: row.run.last or 0.0)
+    """The runs that have a loop, and of the others the one with the latest event."""
+    running = [row for row in rows if row.run.has_loop]
+    others = sorted((row for row in rows if not row.run.has_loop), key=lambda row: row.run.last or 0.0)
     return running[:GRIDS] + others[-1:]
 
 

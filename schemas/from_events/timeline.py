@@ -13,7 +13,10 @@ from quorate.schemas.scores.class_scores import OptionalShare
 from quorate.schemas.waiting import WaitingEvent
 
 Status = Literal["running", "unfinished", "finished", "failed", "cancelled"]
-"""running: a loop owns the run. unfinished: no loop owns it, but it has not ended."""
+"""running: a loop works on the run. unfinished: none does, but it has not ended."""
+
+LiveStatus = Literal[Status, "paused"]
+"""paused: it has a loop, but cannot go on until a site or the key holder returns, or a disk has room."""
 
 
 class LateUpdate(Frozen):
@@ -114,7 +117,7 @@ class RunTimeline(Frozen):
     """A run from its start until now. began, last: when its first and its latest event happened, in Unix seconds."""
 
     run: Name
-    status: Status
+    status: LiveStatus
     reason: str = ""
     cause: str = Field(default="", exclude=True, description="the code of the reason for an early finish")
     method: str = ""
@@ -142,4 +145,16 @@ class RunTimeline(Frozen):
     @property
     def has_ended(self) -> bool:
         """Whether it has finished, has failed or was cancelled."""
-        return self.status not in ("running", "unfinished")
+        return not self.has_loop and self.status != "unfinished"
+
+    @property
+    def holdup(self) -> str:
+        """For whom it waits, or what has become of its loop; empty if there is nothing to say."""
+        if self.status == "unfinished":
+            return self.reason
+        return self.waiting.line() if self.waiting else ""
+
+    @property
+    def has_loop(self) -> bool:
+        """Whether it is running or paused."""
+        return self.status in ("running", "paused")

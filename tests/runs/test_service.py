@@ -140,7 +140,9 @@ def test_runs_and_watch_show_a_pause_and_ctrl_c_only_detaches(spool, monkeypatch
     waiting = Event(event="waiting", at=0, wall=0, version=2, facts=facts)
     job.set_progress(Progress(experiment=federated(), versions=3, version=2, mean=0.5, worst=0.25, waiting=waiting))
     with job.as_loop():
-        assert {"running", "2/3", "50.0", "25.0", "paused:", "south"} <= set(command("runs").stdout.split())
+        words = set(command("runs").stdout.split())
+        assert {"paused", "2/3", "50.0", "25.0", "south"} <= words and "running" not in words
+        assert listed()["r"]["status"] == "paused"
 
     def interrupt(seconds):
         raise KeyboardInterrupt

@@ -55,7 +55,7 @@ MAX_ROUNDING = 0.1
 
 def keeping_lease(lease: Lease) -> AbstractContextManager[None]:
     """In this block, the loop keeps its lease while it waits for an answer of the key holder."""
-    return key_holder_client.calls_within(lease.keep_alive)
+    return key_holder_client.calls_within(lease.calling)
 
 
 def require_key_holder(runtime: Runtime, lease: Lease) -> None:
