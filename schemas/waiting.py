@@ -7,6 +7,7 @@ from typing import Literal
 from pydantic import Field
 
 from quorate.schemas.base import Facts
+from quorate.schemas.disk_faults import DiskFault
 from quorate.schemas.names import first_names
 
 MOST_NAMED = 8
@@ -21,12 +22,13 @@ COORDINATOR = "the coordinator"
 class Trouble(Facts):
     """What keeps a site from working until a person acts. reason: of a refusal; otherwise the way out, if any.
 
-    is_hung: the worker of an absent site runs, but a task hangs there.
+    is_hung: the worker of an absent site runs, but a task hangs there. fault: why a site cannot write its ledger.
     """
 
     kind: Literal["absence", "approval", "disk", "refusal"]
     reason: str = ""
     is_hung: bool = Field(default=False, exclude_if=operator.not_)
+    fault: DiskFault | None = Field(default=None, exclude_if=operator.not_)
 
 
 TRUE_S, LASTING_S = 5.0, 60.0

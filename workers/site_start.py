@@ -20,6 +20,7 @@ from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import ConfigError, LedgerError
 from quorate.schemas.experiment import SiteData
 from quorate.workers.execution.heartbeat import repeating
+from quorate.workers.governance.disk_check import reporting_disk
 from quorate.workers.governance.last_start import LastStart
 from quorate.workers.governance.site_file import SITE_FILE, read_site_file
 from quorate.workers.governance.summary import policy_rules
@@ -58,8 +59,9 @@ class SiteStart:
             self._stop_if_weakened()
             on_look()
 
-        self._remember(self._wait_for_owner())
-        status = worker(pool=False, site=self._name, data=self._file, on_look=look)
+        self._remember(site := self._wait_for_owner())
+        with reporting_disk(self._name, site.private):
+            status = worker(pool=False, site=self._name, data=self._file, on_look=look)
         with suppress(ConfigError, LedgerError, OSError):
             self._record.follow_ledger(read_site_file(self._file))
         return status or int(self._was_stopped)

@@ -11,11 +11,12 @@ from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.keyring import Member
 from quorate.infra.access.permissions import inbox
 from quorate.infra.queues.bus import KEYS, queue
-from quorate.infra.settings import Settings
+from quorate.infra.settings import Settings, read
 from quorate.infra.sites.events import EVENTS, MODEL, SiteEvent, read_event
-from quorate.infra.state_store.redis_state import client, key
-from quorate.infra.state_store.state import HUNG, claim_name, hang_beat
+from quorate.infra.state_store.redis_state import client, key, store_errors
+from quorate.infra.state_store.state import DISK, HUNG, claim_name, hang_beat
 from quorate.infra.state_store.stream import position
+from quorate.schemas.disk_faults import DiskFault
 
 WAITING_S = 30.0
 """A site that waits for its owner counts as offline when it has not said so for this long."""
@@ -25,6 +26,7 @@ WAITING_S = 30.0
 class SiteStatus:
     """state: `online`, `offline`, `hung`, `invited` until it joins, `waiting` for its owner, or else `unknown`.
 
+    A `DiskFault` takes the place of the first two.
     silent_s: seconds since its last event.
     version, device: empty if unknown. waiting: tasks in its queue. keys: valid ones.
     model: the last that it has confirmed, as RUN@VERSION. wire: its protocol; None if unknown.
@@ -40,6 +42,19 @@ class SiteStatus:
     waiting: int | None = None
     model: str = ""
     wire: int | None = None
+
+    @property
+    def disk_fault(self) -> DiskFault | None:
+        """Why it cannot write its ledger."""
+        return DiskFault(self.state) if self.state in tuple(DiskFault) else None
+
+
+def report_disk(site: str, fault: DiskFault | None, valid_s: float) -> None:
+    """Tell the coordinator why this site cannot write its ledger, or that it can. Raises StoreError."""
+    settings = read()
+    if not settings.state.startswith("file:"):
+        with store_errors("beat"), client(settings.state_url, retries=0) as state:
+            state.set(key(DISK, "beat", hang_beat(site)), str(fault or ""), px=round(1000 * valid_s))
 
 
 def site_statuses(settings: Settings, sites: Mapping[str, Member] | None = None) -> list[SiteStatus]:
@@ -74,8 +89,13 @@ def _looked_up(known: SiteStatus, member: Member, state: Any, bus: Any) -> SiteS
     id, event = _last_event(state, inbox(name, EVENTS))
     _, received = _last_event(state, inbox(name, MODEL))
     silent_s = max(0.0, state.time()[0] - position(id)[0] / 1000) if id else None
-    if is_online:
-        presence = "hung" if state.get(key(HUNG, "beat", hang_beat(name))) else "online"
+    is_hung, disk = (state.get(key(subject, "beat", hang_beat(name))) for subject in (HUNG, DISK))
+    if is_online and is_hung:
+        presence = "hung"
+    elif disk in tuple(DiskFault):
+        presence = disk
+    elif is_online:
+        presence = "online"
     elif event and event.waits_for_owner and (silent_s or 0.0) < WAITING_S:
         presence = "waiting"
     else:

@@ -14,6 +14,7 @@ from typing import IO, Literal, Protocol
 from quorate.infra.disk.file_locks import has_owner, locked
 from quorate.infra.disk.file_status import exists, matching
 from quorate.infra.disk.files import NO_WAIT, open_regular, store_errors, write_whole
+from quorate.schemas.disk_faults import DiskFault
 
 Answer = Literal["mine", "missing", "taken"]
 """Who has a lease: the caller; nobody, because the store was emptied (acquire it again); or another loop (stop)."""
@@ -35,20 +36,30 @@ def site_beat(site: str, attempt_id: str) -> str:
     return f"{site}:{attempt_id}"
 
 
-HUNG = "@hung"
-"""In the place of a run, for the heartbeats with which workers say that a task hangs."""
+HUNG, DISK = "@hung", "@disk"
+"""In the place of a run, for the heartbeats with which workers say that a task hangs, or give a DiskFault."""
 
 
 def hang_beat(site: str) -> str:
-    """The id of a site's heartbeat under HUNG. It counts only with a note."""
+    """The id of a site's heartbeat under HUNG or DISK. It counts only with a note."""
     return site_beat(site, "worker")
 
 
 def hung_sites(state: "StateStore", sites: Iterable[str]) -> set[str]:
     """Return those of the sites that say so. Raises StoreError."""
+    return set(_worker_notes(state, HUNG, sites))
+
+
+def disk_faults(state: "StateStore", sites: Iterable[str]) -> dict[str, DiskFault]:
+    """Return why sites cannot write their ledgers, if they say so. Raises StoreError."""
+    notes = _worker_notes(state, DISK, sites)
+    return {site: DiskFault(note) for site, note in notes.items() if note in tuple(DiskFault)}
+
+
+def _worker_notes(state: "StateStore", subject: str, sites: Iterable[str]) -> dict[str, str]:
     by_beat = {hang_beat(site): site for site in sites}
-    notes = state.notes(HUNG, by_beat) if by_beat else {}
-    return {by_beat[beat] for beat, note in notes.items() if note}
+    notes = state.notes(subject, by_beat) if by_beat else {}
+    return {by_beat[beat]: note for beat, note in notes.items() if note}
 
 
 class StateStore(Protocol):

@@ -1,11 +1,12 @@
 """Says who has to do what. `runs`, `site list`, `watch` and Prometheus all show this list. Never imports torch."""
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Literal
 
 from quorate.infra.terminal.formatting import one_line
 from quorate.schemas.advice import Command
+from quorate.schemas.disk_faults import DiskFault
 from quorate.schemas.protocol import WIRE, mismatch
 from quorate.schemas.waiting import COORDINATOR, KEY_HOLDER, Trouble
 
@@ -37,11 +38,13 @@ def actions(
     full_disks: Mapping[str, str] | None = None,
     *,
     undecided: Collection[str] = (),
+    faults: Mapping[str, DiskFault] | None = None,
 ) -> list[Action]:
     """What has to be done, the most urgent first.
 
     runs: the troubles of each open run, by site. protocols: that of each other party, if known.
     full_disks: for each party that has one, how it shows. undecided: the sites that run, but wait for their owners.
+    faults: of the sites that cannot write, also if no run has noticed.
     """
     disks = [Action("disk", who, f"make room on the disk: {how}") for who, how in (full_disks or {}).items()]
     troubles = [
@@ -49,7 +52,14 @@ def actions(
         for run in sorted(runs)
         for site, trouble in sorted(runs[run].items())
     ]
+    named = {action.who for action in (*disks, *troubles) if action.kind == "disk"}
+    disks += [_for_disk(site, fault) for site, fault in (faults or {}).items() if site not in named]
     return [*disks, *troubles, *_upgrades(protocols or {})]
+
+
+def lines_of(found: Iterable[Action]) -> list[str]:
+    """Say each once. Several runs may ask the same of a site."""
+    return list(dict.fromkeys(map(str, found)))
 
 
 def after_failure(run: str, reason: str) -> Action:
@@ -58,7 +68,13 @@ def after_failure(run: str, reason: str) -> Action:
     return Action("failure", COORDINATOR, f"repeat or delete run {run}, which has failed: {cause}", run)
 
 
+def _for_disk(site: str, fault: DiskFault, run: str = "") -> Action:
+    return Action("disk", site, f"{fault.cure}: the site can send nothing, because {fault.words}", run)
+
+
 def _cure(run: str, site: str, trouble: Trouble, *, is_undecided: bool) -> Action:
+    if trouble.fault:
+        return _for_disk(site, trouble.fault, run)
     party = "it" if site == KEY_HOLDER else "the site"
     start = RESTART if trouble.is_hung else f"start {party}"
     texts = {

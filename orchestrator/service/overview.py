@@ -53,7 +53,8 @@ def actions_here(spool: Spool, settings: Settings) -> list[Action]:
     troubles = dict(_troubles(spool, _removed_sites(settings)))
     statuses = _statuses(settings)
     protocols = {site.name: site.wire for site in statuses}
-    return [*actions(troubles, protocols, disks, undecided=_undecided(statuses)), *_failures(spool)]
+    faults = {site.name: site.disk_fault for site in statuses if site.disk_fault}
+    return [*actions(troubles, protocols, disks, undecided=_undecided(statuses), faults=faults), *_failures(spool)]
 
 
 def undecided_sites(settings: Settings) -> set[str]:

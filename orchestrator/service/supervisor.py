@@ -69,9 +69,9 @@ class Restarts:
 
 
 class Supervisor:
-    """Starts and stops loops, and replaces those that crash or hang. command: that of a loop, before the folder of its job.
+    """Starts and stops loops, and replaces those that crash or hang.
 
-    lacks: what a submission has to wait for, if anything.
+    command: that of a loop, before the folder of its job. lacks: what a submission has to wait for, if anything.
     """
 
     def __init__(

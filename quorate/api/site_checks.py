@@ -10,6 +10,7 @@ from quorate.infra.sites.status import site_statuses
 from quorate.infra.terminal.formatting import listed
 from quorate.schemas._site_classes import SiteClasses, lone_class_warnings, overview, unknown_class
 from quorate.schemas.advice import Command, Flag, advise
+from quorate.schemas.disk_faults import DiskFault
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.protection import by_level
@@ -25,6 +26,7 @@ _ABSENCES = {
     "hung": "hangs, so its owner must restart it",
     "invited": "has not joined yet",
     "waiting": "waits until its owner has chosen or confirmed its protection",
+    **{fault.value: f"can send nothing, because {fault.words}" for fault in DiskFault},
 }
 
 

@@ -29,9 +29,11 @@ from quorate.infra.state_store.state import claim_name
 from quorate.infra.terminal.formatting import echo, print_note, print_warning
 from quorate.reports.screen import Step
 from quorate.schemas.advice import Command, Flag, advise, has_flag
+from quorate.schemas.disk_faults import DiskFault
 from quorate.schemas.errors import BusError, ConfigError, DataError, StoreUnavailable
 from quorate.schemas.policy import Level, Policy
 from quorate.workers import celery_worker
+from quorate.workers.governance.disk_check import disk_fault
 from quorate.workers.governance.last_start import LastStart
 from quorate.workers.governance.site_edits import policy_entry
 from quorate.workers.governance.site_file import SITE_FILE, read_site_file
@@ -47,7 +49,7 @@ _LIMITS = f"`policy` in {SITE_FILE} limits what runs may ask"
 @click.argument("images", type=FILE, required=False)
 @PROTECTION
 @click.option("--yes", is_flag=True, help="Ask nothing, and confirm the classes found, unless site.yaml lists some.")
-@click.option("--health", is_flag=True, help="Start nothing; exit with 0 if this site is online, and no task hangs.")
+@click.option("--health", is_flag=True, help="Start nothing; exit with 0 if this site is online and can work.")
 @click.option("-v", "--verbose", is_flag=True, help="Show the whole log, and at the first start all findings.")
 def join(
     invitation: Path | None, images: Path | None, *, protection: Level | None, yes: bool, health: bool, verbose: bool
@@ -225,6 +227,9 @@ def _wait_for_coordinator(credentials: Invitation) -> None:
 
 
 def _print_health(credentials: Invitation) -> int:
+    if credentials.role == "site" and (fault := _disk_fault()):
+        click.echo(f"{credentials.site} can send nothing, because {fault.words}: {fault.cure}")
+        return 1
     joining.check_connection(credentials)
     if joining.is_hung(credentials):
         click.echo(f"a task hangs at {credentials.site}: restart the site")
@@ -232,6 +237,13 @@ def _print_health(credentials: Invitation) -> int:
     is_online = joining.is_online(credentials)
     click.echo(f"{credentials.site} is {'online' if is_online else 'offline'} at {credentials.address}")
     return 0 if is_online else 1
+
+
+def _disk_fault() -> DiskFault | None:
+    """An owner may be editing site.yaml, which the worker has read at its start."""
+    with contextlib.suppress(ConfigError):
+        return disk_fault(read_site_file(SITE_FILE).private)
+    return None
 
 
 def _hold_keys(credentials: Invitation) -> None:

@@ -17,6 +17,7 @@ from quorate.orchestrator.service.spool import Spool
 from quorate.reports import _descent, site_results, site_runs
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.advice import Command, advise
+from quorate.schemas.disk_faults import DiskFault
 from quorate.schemas.errors import QuorateError, SettingsError
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.from_events.short_names import shortened
@@ -24,6 +25,7 @@ from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.waiting import Trouble
 from quorate.status import run_rows
 from quorate.status.run_rows import Row
+from quorate.workers.governance.disk_check import disk_fault
 from quorate.workers.governance.site_file import site_here
 
 FIELDS = {"run", "status", "reason", "owner", "version", "versions", "began", "last"}
@@ -64,7 +66,10 @@ def runs(as_json: bool, owner: str | None = None) -> None:
 def _site_actions(site: SiteData, asking: list[site_runs.OpenRun]) -> list[Action]:
     waiting = {run.name: {HERE: Trouble(kind="approval")} for run in asking if run.state == site_runs.WAITS}
     free = room_if_full(site.private, holds_store=False)
-    return actions(waiting, full_disks={} if free is None else {HERE: f"only {formatting.size(free)} are free"})
+    full_disks = {} if free is None else {HERE: f"only {formatting.size(free)} are free"}
+    fault = disk_fault(site.private)
+    is_sure = fault is not DiskFault.FORBIDDEN  # the worker may be another user
+    return actions(waiting, full_disks=full_disks, faults={HERE: fault} if fault and is_sure else {})
 
 
 def _print_runs(asking: list[site_runs.OpenRun], to_do: list[Action], *, is_site: bool, as_json: bool) -> None:

@@ -137,7 +137,7 @@ def list_sites(as_json: bool = False) -> None:
     to_do = coordinator_actions() + actions(troubles, undecided=undecided)
     awaited = {action.who for action in to_do if action.kind == "absence"}
     to_do += [Action("approval", name, CHOOSE) for name in undecided if name not in awaited]
-    print_actions(list(dict.fromkeys(to_do)), as_json=as_json)
+    print_actions(to_do, as_json=as_json)
     if not as_json and (state := certificate_state(folder.path)):
         echo(f"\nthe certificate {state}")
     print_warnings(folder.path)

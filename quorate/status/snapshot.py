@@ -16,12 +16,13 @@ from quorate.infra.sites._classes import announced_terms
 from quorate.infra.sites._expiry import expiry_warning
 from quorate.infra.sites._moves import move_warning
 from quorate.infra.sites.status import SiteStatus, site_statuses
-from quorate.orchestrator.monitoring.actions import CHOOSE, RESTART, Action
+from quorate.orchestrator.monitoring.actions import CHOOSE, RESTART, Action, lines_of
 from quorate.orchestrator.service.overview import actions_here
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.outages import TRANSIENT
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.advice import Command, Flag, advise
+from quorate.schemas.disk_faults import DiskFault
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.from_events.timeline import RunTimeline
@@ -41,6 +42,7 @@ ENDED_S = 30.0
 GRIDS = 8
 """The most running runs that get a grid."""
 CURES = {"offline": "start the site", "hung": RESTART, "waiting": CHOOSE, "invited": "join with the invitation"}
+CURES |= {fault.value: fault.cure for fault in DiskFault}
 """By the state of a site, what its owner has to do before it can work."""
 
 
@@ -133,14 +135,14 @@ class Snapshots:
             problems.append(str(e))
         to_do += run_rows.actions_of(found.rows, self._settings)
         found = replace(found, problems=problems)
-        self._latest = replace(found, to_do=[*map(str, to_do), *self._holdups(found, to_do), *warnings])
+        self._latest = replace(found, to_do=[*lines_of(to_do), *self._holdups(found, to_do), *warnings])
         self._next_at = time.monotonic() + REST * time.thread_time()
 
     def _holdups(self, found: Snapshot, known: list[Action]) -> Iterator[str]:
         """What keeps runs from going on, although no loop says so: it does not know yet, or there is none."""
         absent = {site.name: CURES[site.state] for site in found.sites if site.state in CURES}
         for run in (detail.run for detail in found.details if detail.row.run.has_loop):
-            named = {action.who for action in known if action.run == run.run}
+            named = {action.who for action in known if action.run == run.run or action.kind == "disk"}
             for site in sorted((absent.keys() - named).intersection(run.waiting.sites if run.waiting else ())):
                 yield f"to do at {site}: {absent[site]}, because run {run.run} waits for it"
             if run.status == "unfinished" and not found.problems:

@@ -17,6 +17,7 @@ from quorate.compute.gpu_errors import first_line, gpu_failure, is_gpu_error
 from quorate.infra import memory
 from quorate.schemas.causes import Cause, WorkerCause
 from quorate.schemas.disclosure import ENCODED
+from quorate.schemas.disk_faults import DiskFault, fault_in
 from quorate.schemas.errors import (
     ApprovalPending,
     BlobError,
@@ -36,17 +37,6 @@ from quorate.schemas.messages import Task, TaskFailure, TaskReference, overdue
 from quorate.workers.execution.site import Site
 
 GPU_CURE = "run `quorate check --gpu` there, or set QUORATE_DEVICE=cpu"
-
-_NO_ROOM = {errno.ENOSPC: "its disk is full", errno.EDQUOT: "its disk quota is used up"}
-_MACHINE_ERRORS = {
-    **_NO_ROOM,
-    errno.EIO: "its disk cannot be read or written",
-    errno.EROFS: "its disk is read-only",
-    errno.ESTALE: "its network disk is no longer available",
-    errno.EMFILE: "too many files are open",
-    errno.ENFILE: "too many files are open",
-}
-"""Errors of the operating system that are about the machine, not about the file."""
 
 
 def task_failure(task: Task | TaskReference, error: Exception, site: Site | None = None) -> TaskFailure:
@@ -68,9 +58,14 @@ def _cause(error: Exception, site: Site | None) -> WorkerCause:
         return Cause.KEY_EXPIRED
     if isinstance(error, ApprovalPending):
         return Cause.UNAPPROVED
-    if any(isinstance(e, OSError) and e.errno in _NO_ROOM for e in _causes(error)) and machine_fault(error):
+    if _disk_fault(error) in (DiskFault.FULL, DiskFault.QUOTA):
         return Cause.DISK_FULL
     return Cause.REFUSED if site and is_refusal(error) else Cause.FAILED
+
+
+def _disk_fault(error: Exception) -> DiskFault | None:
+    """That of this machine. The object store has its own disk."""
+    return None if isinstance(error, BlobError | Refused) else fault_in(error)
 
 
 def is_refusal(error: Exception) -> bool:
@@ -80,6 +75,8 @@ def is_refusal(error: Exception) -> bool:
 
 def public_message(error: Exception, site: Site | None = None) -> str:
     """The message about an error without secrets: no URLs and, from a site, no host, paths or data."""
+    if isinstance(error, StoreError) and (fault := _disk_fault(error)):  # its own words may name a path
+        error = _failed_machine(fault.words)
     error = machine_fault(error) or error
     message = str(error) if isinstance(error, QuorateError) else f"{type(error).__name__}: {error}"
     if site and isinstance(error, StillEncoding) and not ENCODED.is_allowed(site.data.policy):
@@ -114,7 +111,11 @@ def machine_fault(error: Exception) -> WorkerFault | None:
     if not reason and (problem := device.retest()):
         reason = problem.why
     hint = memory.CURE if reason == memory.OUT_OF_MEMORY else GPU_CURE if gpu_failure(error) else ""
-    return WorkerFault(f"the machine {socket.gethostname()} failed: {reason}", hint=hint) if reason else None
+    return _failed_machine(reason, hint) if reason else None
+
+
+def _failed_machine(reason: str, hint: str = "") -> WorkerFault:
+    return WorkerFault(f"the machine {socket.gethostname()} failed: {reason}", hint=hint)
 
 
 def is_timeout(error: Exception) -> bool:
@@ -131,8 +132,10 @@ def _machine_problem(error: BaseException) -> str:
     """What is wrong with this machine according to an error; empty if the error is about something else."""
     if memory.is_out_of_memory(error):
         return memory.OUT_OF_MEMORY
-    if isinstance(error, OSError) and error.errno in _MACHINE_ERRORS:
-        return _MACHINE_ERRORS[error.errno]
+    if fault := fault_in(error):
+        return fault.words
+    if isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE):
+        return "too many files are open"
     return first_line(error) if is_gpu_error(error) else ""
 
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from quorate.schemas.activity import Activity
 from quorate.schemas.causes import Reason
 from quorate.schemas.decisions import Closed
+from quorate.schemas.disk_faults import DiskFault
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef, ClientResult, Description, Manifest, Rejected, TaskFailure
 from quorate.schemas.run_records import Accepted, Commit, OpenTask, Refining, Restart
@@ -191,6 +192,13 @@ class Hung(Fact):
     """Of the sites that owe an answer, those whose workers say that a task hangs."""
 
     sites: Collection[str]
+
+
+@dataclass(frozen=True)
+class DiskFaults(Fact):
+    """By site, why its worker cannot write its ledger."""
+
+    sites: Mapping[str, DiskFault]
 
 
 @dataclass(frozen=True)

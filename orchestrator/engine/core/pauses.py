@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Mapping
 from math import inf
 
 from quorate.orchestrator.engine.core import owners
-from quorate.orchestrator.engine.core.site_status import busy_sites
+from quorate.orchestrator.engine.core.site_status import busy_sites, disk_faults
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.schemas.messages import STARTING
 from quorate.schemas.run_records import OpenTask
@@ -121,7 +121,8 @@ def pause_reason(state: RunState, sites: Iterable[str], news: Mapping[str, str],
 def known_absences(state: RunState) -> dict[str, str]:
     """Return why sites do not work, if the run knows more than that they are silent."""
     hung = {name: HUNG for name, site in state.sites.items() if name and site.signs.is_hung}
-    return hung | dict.fromkeys(state.removed, "removed")
+    disks = {name: fault.words for name, fault in disk_faults(state).items()}
+    return disks | hung | dict.fromkeys(state.removed, "removed")
 
 
 def with_excuses(state: RunState, sites: Iterable[str], news: Mapping[str, str], now: float) -> list[str]:

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import Literal
 
+from quorate.schemas.disk_faults import DiskFault
 from quorate.schemas.waiting import Trouble
 
 StatusName = Literal["invited", "encoding", "ready", "silent", "gone", "refused"]
@@ -20,6 +21,7 @@ class Signs:
     is_claimed: bool = False  # a worker holds its claim
     is_suspect: bool = False  # its last task is lost or overdue, so its worker may hang despite the claim
     is_hung: bool = False  # its worker says that a task hangs, which may be that of another run
+    disk_fault: DiskFault | None = None  # why its worker cannot write its ledger, and so cannot answer
     has_shown_up: bool = False  # it was online while it was invited
     seems_offline: bool = False  # what all this amounts to; a decision then makes it the status
     trouble: Trouble | None = None  # what its last answer asks of its owner

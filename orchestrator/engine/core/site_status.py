@@ -15,6 +15,7 @@ from quorate.orchestrator.engine.core.site import Signs, Status, StatusName
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.engine.core.stragglers import may_keep_encoding
 from quorate.schemas.causes import Cause
+from quorate.schemas.disk_faults import SILENT_LOSSES, DiskFault
 from quorate.schemas.experiment import START_S, WEEK_S, Experiment
 from quorate.schemas.messages import STARTING
 from quorate.schemas.rounds import LONGEST_TASK_S
@@ -101,7 +102,13 @@ def busy_sites(state: RunState, now: float) -> set[str]:
 
 def troubles(state: RunState) -> dict[str, Trouble]:
     """Return what the owners of sites must do."""
-    return {name: site.signs.trouble for name, site in state.sites.items() if name and site.signs.trouble}
+    told = {name: site.signs.trouble for name, site in state.sites.items() if name and site.signs.trouble}
+    return told | {name: Trouble(kind="disk", fault=fault) for name, fault in disk_faults(state).items()}
+
+
+def disk_faults(state: RunState) -> dict[str, DiskFault]:
+    """Return why sites cannot write their ledgers."""
+    return {name: site.signs.disk_fault for name, site in state.sites.items() if name and site.signs.disk_fault}
 
 
 def next_change_at(state: RunState, now: float) -> float:
@@ -184,4 +191,4 @@ def _is_stuck(state: RunState, task: OpenTask) -> bool:
     notes = state.notes(task)
     if notes.cause == Cause.STILL_ENCODING:
         return not may_keep_encoding(task, notes.cause)
-    return notes.cause not in (None, Cause.WORKER_GONE) and notes.spare_attempts <= 0
+    return notes.cause not in (None, *SILENT_LOSSES) and notes.spare_attempts <= 0

@@ -301,8 +301,11 @@ def with_troubles(waiting: Event | None, state: RunState, run: str = "NAME", com
     offline = state.offline_sites()
     started = ((task.site, task.started_at) for task in state.open.values())
     working = {site for site, at in started if at is not None and waiting.at - at >= WORKING_S}
+    unwritable = set(site_status.disk_faults(state))
+    working -= unwritable
     troubles = {site: trouble for site, trouble in site_status.troubles(state).items() if site not in working}
     needed = (state.sites_that_are("silent", "gone") & awaited) | (offline & state.paused_for(waiting.at))
+    needed -= unwritable
     troubles |= {site: Trouble(kind="absence", reason=command, is_hung=state.signs(site).is_hung) for site in needed}
     since = max(current.since for current in state.rounds.values())
     is_endless = awaited and not facts.get("has_limit", True) and waiting.at >= since + state.spec.deadline_s

@@ -7,7 +7,7 @@ from math import inf
 
 from pydantic import ValidationError
 
-from quorate.infra.state_store.state import claim_name, hung_sites
+from quorate.infra.state_store.state import claim_name, disk_faults, hung_sites
 from quorate.infra.state_store.stream import REFUSED, Entry
 from quorate.orchestrator.engine.core import facts, site_status
 from quorate.orchestrator.engine.core.actions import Action, Admit, Show, Wait
@@ -171,8 +171,10 @@ class Inbox:
             if is_too_late(self.state, task):
                 yield facts.Withdrawn(task.task_id)
             elif task.task_id in self.state.open:
-                lost_tasks.report_missing(context.runtime, context.run, task, cause)
-                yield facts.Setback(task.task_id, cause.reason(), self.clock.now())
+                fault = self.state.signs(task.site).disk_fault
+                reason = fault.reason if fault else cause.reason()
+                lost_tasks.report_missing(context.runtime, context.run, task, reason)
+                yield facts.Setback(task.task_id, reason, self.clock.now())
 
     def _wake_at(self, now: float) -> float:
         """When the time alone makes something due: the lease, a status, a held answer, or a postponed task."""
@@ -198,7 +200,7 @@ class Inbox:
         yield facts.Observed(now, claims, is_drained)
 
     def _look_at_sites(self) -> Iterator[Action]:
-        """Find out which sites were removed, and whose workers hang."""
+        """Find out which sites were removed, whose workers hang, and which cannot write."""
         runtime = self.context.runtime
         removed = runtime.removed_sites()
         if self.state.rules.experiment.secure_aggregation and runtime.is_key_holder_removed():
@@ -207,6 +209,9 @@ class Inbox:
             yield facts.Removed(removed)
         if self.state.rules.sites:
             yield facts.Hung(hung_sites(runtime.state, site_status.owing_sites(self.state)))
+            faults = disk_faults(runtime.state, filter(None, self.state.sites))
+            if faults != site_status.disk_faults(self.state):
+                yield facts.DiskFaults(faults)
 
     def _claims(self, now: float) -> dict[str, float]:
         renewed_at = {}

@@ -8,6 +8,7 @@ from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.state import claim_name
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.schemas.causes import Cause, Reason
+from quorate.schemas.disk_faults import SILENT_LOSSES
 from quorate.schemas.errors import StoreError
 from quorate.schemas.run_records import OpenTask
 
@@ -31,12 +32,12 @@ def report_outdated(runtime: Runtime, run: str, state: RunState, task: OpenTask)
         report(runtime, run, task, NOT_BEGUN if task.started_at is None else Cause.TOO_STALE.reason())
 
 
-def report_missing(runtime: Runtime, run: str, task: OpenTask, cause: Cause) -> None:
+def report_missing(runtime: Runtime, run: str, task: OpenTask, reason: Reason) -> None:
     """Report a task that `liveness` misses. If its queue is not empty, it may only wait there. Raises StoreError."""
-    if cause is Cause.WORKER_GONE:
-        runtime.report_lost(run, task, cause.words())
+    if reason.code in SILENT_LOSSES:
+        runtime.report_lost(run, task, reason.words)
     else:
-        report(runtime, run, task, NOT_BEGUN if runtime.bus.backlog(task.site) else cause.reason())
+        report(runtime, run, task, NOT_BEGUN if runtime.bus.backlog(task.site) else reason)
 
 
 def report_at_end(runtime: Runtime, run: str, state: RunState) -> None:

@@ -50,6 +50,7 @@ WRITERS: dict[type, Callable[[RunState, Any], Iterable[JournalEntry] | None]] = 
     facts.Suspected: sites.suspect,
     facts.Removed: sites.note_removed,
     facts.Hung: sites.note_hung,
+    facts.DiskFaults: sites.note_disk_faults,
     decisions.Offline: sites.set_offline,
     decisions.Paused: sites.pause,
     decisions.Invited: sites.invite,

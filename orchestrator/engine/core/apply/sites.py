@@ -103,6 +103,12 @@ def note_hung(state: RunState, hung: facts.Hung) -> None:
         change_signs(state, site, is_hung=site in hung.sites)
 
 
+def note_disk_faults(state: RunState, faults: facts.DiskFaults) -> None:
+    """Note which sites cannot write. That only gives their silence its name."""
+    for site in filter(None, list(state.sites)):
+        change_signs(state, site, disk_fault=faults.sites.get(site))
+
+
 # --- decisions
 
 

@@ -10,6 +10,7 @@ from quorate.orchestrator.engine.core.facts import JournalEntry, entry
 from quorate.orchestrator.engine.core.state import ATTEMPTS, Phase, RunState
 from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Asked, Expired, Postponed, Resent, Sent, Started
+from quorate.schemas.disk_faults import SILENT_LOSSES
 from quorate.schemas.run_records import Candidate
 
 OUTLASTED = "a task has outlasted the temporary S3 keys of its URLs, and was sent again: use keys that last longer"
@@ -129,7 +130,7 @@ def begin(state: RunState, task_id: str, at: float) -> None:
     """Note that a worker has begun a task, if it is open."""
     change_task(state, task_id, started_at=at)
     task = state.open.get(task_id)
-    if task and state.notes(task).cause == Cause.WORKER_GONE:
+    if task and state.notes(task).cause in SILENT_LOSSES:
         change_notes(state, task, excuse=None)
 
 
@@ -155,9 +156,9 @@ def withdraw(state: RunState, withdrawn: facts.Withdrawn) -> None:
 def note_setback(state: RunState, setback: facts.Setback) -> None:
     """Keep a setback until `decide` has said what becomes of its task."""
     records.await_decision(state, setback.task_id, setback)
-    if setback.reason.code == Cause.WORKER_GONE:
+    if setback.reason.code in SILENT_LOSSES:
         records.change_signs(state, state.open[setback.task_id].site, is_suspect=True)
-    has_failed = setback.reason.code not in (Cause.WORKER_GONE, Cause.LOST_ON_THE_WAY, Cause.KEYS_RENEWED)
+    has_failed = setback.reason.code not in (*SILENT_LOSSES, Cause.LOST_ON_THE_WAY, Cause.KEYS_RENEWED)
     if state.start and has_failed and not setback.is_pending:
         state.start.failures.setdefault(setback.task_id, []).append(setback.at)
 
