@@ -171,5 +171,7 @@ def _masks(e: Experiment) -> Iterator[str]:
         yield f"codec {e.codec.name} cannot pack the masked updates of secure_aggregation; use codec: raw"
     if e.rounds.floor < 2:
         yield "secure_aggregation cannot hide an update in a sum of one; use rounds.floor: 3 and at least 3 owners"
-    if e.rounds.in_flight > MAX_IN_FLIGHT:
+    if (sites := len(e.sites or ())) > MAX_IN_FLIGHT:
+        yield f"secure_aggregation allows at most {MAX_IN_FLIGHT} sites, but `sites` names {sites}; name fewer"
+    elif e.rounds.in_flight > MAX_IN_FLIGHT:
         yield f"secure_aggregation allows at most {MAX_IN_FLIGHT} owners at a time; lower rounds.in_flight"

@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from time import process_time
 
 from quorate.infra.clock import poll
 from quorate.infra.object_store.blobs import BlobStore
@@ -137,9 +138,9 @@ class Lease:
             raise failed[0]
 
     def _extend_until(self, done: threading.Event, failed: list[Exception], idle_s: float) -> None:
-        left_s, used_s = idle_s, time.process_time()
+        left_s, used_s = idle_s, process_time()
         while not failed and not done.wait(RENEW_EVERY_S):
-            before_s, used_s = used_s, time.process_time()
+            before_s, used_s = used_s, process_time()
             left_s = idle_s if used_s - before_s > WORKING_SHARE * RENEW_EVERY_S else left_s - RENEW_EVERY_S
             try:
                 if left_s > 0:

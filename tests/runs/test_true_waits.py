@@ -21,7 +21,7 @@ from quorate.infra.access.keyring import LiveKeyring
 from quorate.infra.settings import Settings
 from quorate.infra.sites.events import SiteEvent
 from quorate.infra.sites.status import SiteStatus
-from quorate.infra.state_store.state import HUNG, FileState, hang_beat
+from quorate.infra.state_store.state import DISK, HUNG, FileState, hang_beat
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.monitoring import progress_display
@@ -179,6 +179,32 @@ def test_a_site_whose_worker_hangs_is_asked_to_restart_and_the_wait_has_a_limit(
     for shown in found.shown:
         assert re.search(r"south \(its worker hangs\), at most \d+ s more", shown), shown
     assert ["to do at south: restart the site" in shown.lower() for shown in found.shown[1:]] == [True] * 3
+
+
+def test_a_site_that_cannot_write_its_ledger_pauses_the_run_by_that_name(ticking):
+    ticking.troubles, listed = [Crash("south", "train", 1, seconds=60)], []
+    ticking.runtime().state.beat(DISK, hang_beat("south"), 60, "disk full")
+    found = watched(ticking, experiment(**LOGISTIC), 40, lambda: listed.extend(json.loads(printed("runs", "--json"))))
+    for shown in found.shown:
+        assert "south (its disk is full)" in shown and "worker gone" not in shown and "start the site" not in shown
+    assert [shown.lower().count("to do at south: make room") for shown in found.shown[1:]] == [1] * 3
+    assert [run["status"] for run in listed] == ["paused"] and not re.search(r"\brunning\b", " ".join(found.shown[:3]))
+    assert "· paused ·" in found.shown[3]
+    assert {event.facts["cause"] for event in events(found.events, "resent")} == {"disk full"}
+    assert "disk is full" in events(found.events, "paused")[0].facts["reason"] and found.report.status == "finished"
+
+
+def test_a_paused_run_that_was_not_submitted_is_called_paused(ticking):
+    ticking.troubles, runtime, statuses = [Crash("south", "train", 1, seconds=60)], ticking.runtime(), {}
+
+    def watch(event):
+        if event.event == "waiting" and (is_paused := bool(event.facts.get("paused"))) not in statuses:
+            save_waiting(runtime.state, "r", event)
+            with patch.object(FileState, "owner", lambda *_: ("elsewhere-7-ab", None)):
+                statuses[is_paused] = json.loads(printed("runs", "--json"))[0]["status"]
+
+    execute(plan(experiment(**LOGISTIC)), runtime, "r", watch)
+    assert statuses == {False: "running", True: "paused"}
 
 
 @pytest.fixture

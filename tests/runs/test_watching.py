@@ -87,7 +87,7 @@ def test_monitors_learn_that_a_task_was_lost_on_the_way_only_if_nothing_else_exp
     sites.queues[site] = [None] * waiting
     runtime = replace(sites.runtime(), report_lost=lambda *report: told.append(report))
     task = OpenTask(task_id="t", kind="evaluate", base=0, clients=(site,), site=site, asked_at=0.0)
-    lost_tasks.report_missing(runtime, "r", task, Cause.LOST_ON_THE_WAY)
+    lost_tasks.report_missing(runtime, "r", task, Cause.LOST_ON_THE_WAY.reason())
     assert told == [("r", task, cause)]
 
 

@@ -12,6 +12,7 @@ import pytest
 from quorate.orchestrator.storage.run_folder import Outcome
 from tests.stack.field import ROOT, Field, stage, undisturbed
 from tests.stack.servers import needed
+from tests.stack.small_disk import fill, small_disk
 
 __all__ = ["stage", "undisturbed"]
 pytestmark = [pytest.mark.stack, pytest.mark.faults]
@@ -101,22 +102,10 @@ def test_the_clock_of_a_worker_jumps_an_hour_forward_and_back(stage: Field, cloc
 @pytest.fixture
 def full(tmp_path: Path) -> Iterator[Path]:
     """A disk on which not a byte is free."""
-    if os.geteuid() != 0:
-        pytest.skip("only root mounts a disk of its own")
-    place = tmp_path / "disk"
-    place.mkdir()
-    mounted = subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", "size=16k", "none", place], capture_output=True, check=False
-    )
-    if mounted.returncode:
-        pytest.skip(f"mounting is not allowed here: {mounted.stderr.decode().strip()}")
-    try:
-        with (place / "filling").open("wb", buffering=0) as f, pytest.raises(OSError, match="No space"):
-            while f.write(b"x" * 512):
-                pass
+    (place := tmp_path / "disk").mkdir()
+    with small_disk(place, "16k"):
+        fill(place)
         yield place
-    finally:
-        subprocess.run(["umount", place], check=True)
 
 
 def test_a_workers_cache_on_a_full_disk_costs_time_alone(stage: Field, full: Path, undisturbed: Outcome) -> None:

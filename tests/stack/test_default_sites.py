@@ -1,13 +1,20 @@
 """Two sites join with their folders and choose nothing, and the coordinator runs what `quorate init` writes."""
 
 import os
+import re
+import shutil
+import signal
 from collections.abc import Iterator
+from pathlib import Path
 
+import psutil
 import pytest
 
 from quorate.infra.local.free_ports import free_port
+from quorate.orchestrator.service.spool import FOLDER, Spool
 from tests.stack.public_coordinator import Coordinator, ready
 from tests.stack.servers import eventually, needs_haproxy
+from tests.stack.small_disk import fill, small_disk
 from tests.support.site_federation import ledger_of
 from tests.support.site_images import write_site_images
 from tests.support.up_process import up
@@ -66,3 +73,41 @@ def test_a_site_that_loses_its_ledger_stops_and_waits_for_its_owner_in_sight_of_
     assert "to do at north: choose or confirm" in coordinator.type("quorate site list")
     assert "ledger is gone" in coordinator.type("quorate approve --changes north --yes", "north")
     eventually(lambda: coordinator.states()["north"]["state"] == "online", "it works again")
+
+
+@pytest.fixture
+def disk(coordinator: Coordinator) -> Iterator[Path]:
+    """South's private folder, on a disk of its own."""
+    private = coordinator.root / "south/private"
+    coordinator.children[1].stop()
+    kept = shutil.copytree(private, coordinator.root / "kept")
+    with small_disk(private, "4m"):
+        shutil.copytree(kept, private, dirs_exist_ok=True)
+        south = coordinator.keep_running("quorate join", "south")
+        try:
+            eventually(lambda: coordinator.states()["south"]["state"] == "online", "south works again")
+            yield private
+        finally:
+            south.stop()
+
+
+def test_a_run_names_a_full_disk_and_a_frozen_loop_and_outlasts_both(coordinator: Coordinator, disk: Path) -> None:
+    def said() -> str:
+        return " ".join(coordinator.type("quorate runs").split())
+
+    filling = fill(disk)
+    eventually(lambda: coordinator.states()["south"]["state"] == "disk full", "the idle site says so")
+    assert "to do at south: make room" in coordinator.type("quorate site list")
+    assert "disk is full: make room" in coordinator.type("quorate join --health", "south", status=1)
+    changes = "--set rounds.versions=2 --set rounds.floor=2 --set rounds.quorum=2 --set start_s=5"
+    coordinator.type(f"quorate submit joint.yaml --name full {changes}")
+    job = Spool(coordinator.root / "coordinator" / FOLDER).job("full")
+    eventually(lambda: (progress := job.progress()) and progress.waiting_now().paused, "the run pauses")
+    assert re.search(r"full paused .*south \(its disk is full\).*to do at south: make room", said())
+
+    os.kill(loop := int((job.folder / "loop.lock").read_text()), signal.SIGSTOP)
+    eventually(lambda: not psutil.pid_exists(loop), "the service has killed the frozen loop")
+    filling.unlink()
+    coordinator.type("quorate watch full")
+    assert "none missing" in coordinator.type("quorate audit full") and "to do" not in said()
+    assert "worker gone" not in job.events.read_text()
