@@ -1,8 +1,6 @@
 """One run from its experiment to its report: start reading here. This module holds the order of the steps."""
 
 import contextlib
-import os
-import socket
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -34,7 +32,7 @@ from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.storage import clearing, keys, more_versions, personal_models
 from quorate.orchestrator.storage.cleanup import sweep
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits, put_once
-from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
+from quorate.orchestrator.storage.lease import Lease, LeasedBlobs, loop_name
 from quorate.orchestrator.storage.outages import TRANSIENT, Backoff, OutageLog, with_retries
 from quorate.orchestrator.storage.places import moved_setting
 from quorate.orchestrator.storage.run_folder import Outcome, Version
@@ -101,7 +99,7 @@ def execute(
     reopen: go on although the run has failed for lack of sites, and ask those again that have refused.
     is_submitted: the key holder may be away for any time, because the service would only start the loop again.
     """
-    lease = Lease(run, f"{socket.gethostname()}-{os.getpid()}-{os.urandom(4).hex()}", runtime.state)
+    lease = Lease(run, loop_name(), runtime.state)
     backoff = Backoff(lease, patience_s, outlasts_key_holder=is_submitted)
     broadcast = Broadcast(watch, partial(save_waiting, runtime.state, run))
     owned = _under_lease(runtime, lease)

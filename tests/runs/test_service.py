@@ -278,9 +278,10 @@ def test_a_private_run_keeps_its_unwritten_floor_and_quorum_when_it_gets_more_si
     assert (rounds["in_flight"], rounds["quorum"], rounds["floor"]) == (5, 3, 2)
 
 
-@pytest.mark.parametrize(("sites", "status"), [(1000, 0), (1001, 2)])
-def test_check_refuses_more_sites_than_a_masked_sum_allows(spool, monkeypatch, sites, status):
-    monkeypatch.setenv("QUORATE_BUS", "local:")
-    federation(sites=[f"s{number}" for number in range(sites)], secure_aggregation=True)
-    said = CliRunner().invoke(quorate, ["check", "r.yaml"])
-    assert said.exit_code == status and ("at most 1000 sites" in f"{said.output} {said.exception}") == bool(status)
+@pytest.mark.slow
+def test_check_refuses_more_sites_than_a_masked_sum_allows(spool):
+    federation(sites=[f"s{number}" for number in range(1000)], secure_aggregation=True)
+    assert command("check", "r.yaml").exit_code == 0
+    federation(sites=[f"s{number}" for number in range(1001)], secure_aggregation=True)
+    with pytest.raises(ConfigError, match=r"at most 1000 sites.* 1001"):
+        command("check", "r.yaml")

@@ -7,10 +7,11 @@ import json
 import os
 import re
 import signal
+import socket
 import ssl
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
@@ -474,3 +475,12 @@ def test_the_waits_for_a_removed_key_holder_and_for_a_site_that_hangs_and_is_rem
 
 def events_of(coordinator: Coordinator, run: str) -> str:
     return Spool(coordinator.root / "coordinator" / FOLDER).job(run).events.read_text()
+
+
+def test_one_address_may_hold_the_connections_of_more_than_fifty_sites(coordinator: Coordinator) -> None:
+    context = ssl.create_default_context(cafile=coordinator.keys / "gateway/ca.pem")
+    with ExitStack() as held:
+        for _ in range(600):
+            last = held.enter_context(socket.create_connection(("127.0.0.1", coordinator.port), HANGS_S))
+        with context.wrap_socket(last, server_hostname="127.0.0.1") as secure:
+            assert secure.version()

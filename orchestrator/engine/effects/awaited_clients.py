@@ -59,7 +59,7 @@ def show_start(context: Context, now: float) -> None:
     off = state.sites_that_are("silent", "gone")
     tasks = [task for task in state.open.values() if task.site not in state.removed]
     waiting = in_pause(state, now, until) or at_start(
-        tasks, now, until, _excuses(state), state.activity_of, busy=busy, off=off
+        tasks, now, until, _excuses(state), state.activity_of, busy=busy, off=off, known=pauses.known_absences(state)
     )
     context.journal.announce(with_troubles(waiting, state, context.run))
 
@@ -73,10 +73,12 @@ def at_start(
     *,
     busy: Collection[str] = (),
     off: Collection[str] = (),
+    known: Mapping[str, str] | None = None,
 ) -> Event | None:
     """The sites that describe themselves or encode, or the worker that makes version 0; None if there are none.
 
     excuses: why tasks were postponed. busy: see `busy_sites`. off: those that are silent or gone.
+    known: see `known_absences`.
     """
     by_site: dict[str | None, list[OpenTask]] = {}
     for task in tasks:
@@ -84,7 +86,9 @@ def at_start(
     who = []
     for site, of_site in by_site.items():
         task = max(of_site, key=lambda task: (activity_of(task) is not None, task.started_at is not None))
-        if site in off:
+        if site and known and site in known:
+            doing = known[site]
+        elif site in off:
             doing = "offline"
         elif task.started_at is None:
             doing = (excuses or {}).get(task.task_id, BUSY if site in busy else _why_not_begun(task))
@@ -281,6 +285,7 @@ def for_key_holder(run: str, now: float, version: int, left_s: float) -> Event:
 def in_pause(state: RunState, now: float, until: float | None = None) -> Event | None:
     """The sites for which the run pauses and that are not back yet; None if there are none."""
     idle = {task.site for task in state.open.values() if task.started_at is None or state.notes(task).excuse}
+    idle.update(site_status.disk_faults(state))  # such a site begins each task, and cannot answer it
     sites = [site for site in state.paused_for(now) - state.removed if site in idle]
     if not (state.pause and sites):
         return None
