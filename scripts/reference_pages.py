@@ -88,7 +88,7 @@ A method that the site itself adds under `plugins` may report further training m
 | it joins | its public key, and a hash of its password | no |
 | a worker with keys starts | its class names, and whether it has several labels or captions | yes |
 | a worker runs | heartbeats and events for Celery Flower, without host names or paths | no |
-| it cannot write its ledger | `disk full`, `quota used up`, `disk read-only`, `folder not writable` or `disk failing` | no |
+| it cannot write its ledger | one of five codes for the cause, such as `disk full` | no |
 
 At the level `noise`, these names are those of site.yaml. The site does not announce them if its policy has
 `approve: true`, `per_class: false` or a `min_count`, or allows no run.

@@ -74,9 +74,7 @@ def coordinator(ticking, tmp_path, monkeypatch):
         keys.add(site, "redis://127.0.0.1:1/0", "redis://127.0.0.1:1/0")
     notes, began, clock = {}, time.time(), ticking.clock
     monkeypatch.setattr(FileState, "beat", lambda _, run, name, ttl_s, note="": notes.update({(run, name): note}))
-    monkeypatch.setattr(
-        FileState, "notes", lambda _, run, names: {n: notes[run, n] for n in names if (run, n) in notes}
-    )
+    monkeypatch.setattr(FileState, "notes", lambda _, run, ids: {n: notes[run, n] for n in ids if (run, n) in notes})
     monkeypatch.setattr(time, "time", lambda: began + clock.now())
     own = SimpleNamespace(time=time.time, monotonic=clock.now, sleep=lambda s: clock.wait(clock.now() + s))
     for module in (outages, progress_display):
