@@ -1,5 +1,6 @@
 """The ledger of a site has everything that left, and nothing leaves without it."""
 
+import errno
 import json
 import subprocess
 import sys
@@ -101,6 +102,18 @@ def test_nothing_leaves_if_the_ledger_cannot_be_written(tmp_path, kind):
     text = bench.office.task("init", "t").model_dump_json().replace('"init"', f'"{kind}"')
     bench.worker.handle(bench.office.task(kind, "t").model_dump_json() if kind == "describe" else text)
     assert not list(bench.office.blobs.keys("t/")) and not bench.stream.read("toy", START, 0)
+
+
+def test_a_site_that_cannot_record_its_answer_tells_only_the_cause(tmp_path, monkeypatch):
+    def over_quota(_):
+        raise OSError(errno.EDQUOT, "Disk quota exceeded")
+
+    bench, told = Bench(tmp_path, site=site_in(tmp_path)), []
+    task = bench.office.task("describe", "t")
+    monkeypatch.setattr("quorate.workers.governance.disk_check.report_disk", lambda _, fault, __: told.append(fault))
+    monkeypatch.setattr("os.fsync", over_quota)
+    bench.worker.handle(task.model_dump_json())
+    assert told == ["quota used up"] and not bench.stream.read("toy", START, 0)
 
 
 def test_an_answer_is_recorded_first_and_once_however_often_it_is_tried(tmp_path, monkeypatch):

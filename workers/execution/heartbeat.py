@@ -13,7 +13,7 @@ from quorate.infra.queues.hang_watch import pulse
 from quorate.infra.state_store.state import StateStore
 from quorate.infra.state_store.stream import Author, StreamWriter
 from quorate.schemas.activity import Activity
-from quorate.schemas.errors import LedgerError, StoreError, StoreUnavailable
+from quorate.schemas.errors import StoreError, StoreUnavailable
 from quorate.schemas.messages import Task, TaskReference
 
 INTERVAL_S, HEARTBEAT_S = 1.0, 3.0
@@ -132,14 +132,11 @@ def beating(
 def report(stream: StreamWriter, task: Task | TaskReference, author: Author, body: str, *, until: float) -> None:
     """Append to the stream, and retry until that moment of `time.monotonic` while the stream does not answer.
 
-    Raises StoreError for any other failure.
+    Raises StoreError for any other failure, such as a LedgerError.
     """
     while True:
         try:
             stream.append(task.run, author, body)
-            return
-        except LedgerError as e:
-            log.error("not reporting the result", error=str(e))
             return
         except StoreUnavailable as e:
             if time.monotonic() > until:

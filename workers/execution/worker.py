@@ -42,6 +42,7 @@ from quorate.schemas.errors import (
     ConfigError,
     ConnectionTooSlow,
     DataError,
+    LedgerError,
     StoreError,
     WorkerFault,
 )
@@ -78,6 +79,7 @@ from quorate.workers.execution.site_capacity import check_capacity
 from quorate.workers.execution.site_result import is_delivery, keep_delivered, keep_early_result, keep_result
 from quorate.workers.execution.task_inputs import client_models, fetch_task
 from quorate.workers.execution.withdrawal import Withdrawal
+from quorate.workers.governance.disk_check import report_unrecorded
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.run_states import is_running
 from quorate.workers.governance.site_file import own_model_hint
@@ -196,7 +198,12 @@ class Worker:
         with structlog.contextvars.bound_contextvars(**logs.facts(task)), heartbeats:
             with queries_announced_to(self._gate.query if self._gate else None):
                 author, body = self._attempt(task, started)
-            report(self.stream, task, author, body, until=self._blobs.deadline)
+            try:
+                report(self.stream, task, author, body, until=self._blobs.deadline)
+            except LedgerError as e:
+                log.error("not reporting the result", error=str(e))
+                if self.site:
+                    report_unrecorded(self.site.name, e)
 
     def _only_informs(self, task: Task | TaskReference) -> bool:
         """Whether it brings a site a final model. That waits in its queue, and may outlast an upgrade."""

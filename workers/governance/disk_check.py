@@ -9,7 +9,7 @@ from pathlib import Path
 from quorate.infra.disk.files import NO_WAIT
 from quorate.infra.sites.status import report_disk
 from quorate.schemas.disk_faults import DiskFault, fault_in
-from quorate.schemas.errors import StoreError
+from quorate.schemas.errors import LedgerError, StoreError
 from quorate.workers.execution.heartbeat import repeating
 from quorate.workers.governance.ledger import BLOCK, FILE
 
@@ -38,6 +38,13 @@ def _ledger_end(private: Path) -> int:
     with suppress(FileNotFoundError), os.fdopen(os.open(private / FILE, os.O_WRONLY | NO_WAIT), "ab") as ledger:
         return os.fstat(ledger.fileno()).st_size
     return 0
+
+
+def report_unrecorded(site: str, error: LedgerError) -> None:
+    """Say why an answer stays here. The trial misses a fault that shows only when the disk is waited for."""
+    is_forbidden = isinstance(error.__cause__, PermissionError)
+    with suppress(StoreError):
+        report_disk(site, DiskFault.FORBIDDEN if is_forbidden else fault_in(error) or DiskFault.FAILING, VALID_S)
 
 
 @contextmanager
