@@ -25,7 +25,7 @@ def turns(state: RunState, now: float) -> Turns:
         return Turns([], [])
     groups = owners.groups_online(state)
     if not variants.has_variants(state):
-        return Turns(groups, groups)
+        return Turns([group for group in groups if group not in state.closing], groups)
     if stragglers.is_down_to_reserve(state):
         unheard = variants.unheard(state, now)
         groups = [group for group in groups if group in unheard]
