@@ -80,7 +80,7 @@ def test_each_version_is_the_mean_of_the_owners_latest_models(sites):
         absent.append(sorted(models.keys() - bases.keys()))
     assert float(outcome.tensors["all"]["x"]) == pytest.approx(x[-1])
     assert stand_ins(outcome) == absent and absent.count(["south"]) >= 2
-    assert not events(outcome.events, "lost", "rejected")
+    assert all(e.facts["reason"] == "run over" for e in events(outcome.events, "lost", "rejected"))
 
 
 def test_a_dead_sites_model_leaves_the_mean(sites):

@@ -17,7 +17,7 @@ from quorate.workers.privacy.protected_update import MASKED
 from tests.support.embedded import run
 from tests.support.noisy_steps import releases
 from tests.support.private_site import PLUGINS, Hospital, folder
-from tests.support.small_runs import SLOW, SYNC, events, small
+from tests.support.small_runs import SYNC, events, small
 from tests.support.toys import TOY, paint
 from tests.support.worker_bench import CLASSES
 
@@ -112,10 +112,10 @@ def test_a_parameter_that_would_couple_patients_is_refused(images: Path, written
 @pytest.mark.slow
 def test_a_late_update_of_the_opening_counts_in_no_later_round(tmp_path: Path, images: Path) -> None:
     """The opening goes on without a slow owner only when its task has timed out."""
-    rounds = {"versions": 12, "in_flight": 4, "quorum": 2, "floor": 1, "grace_s": 0, "max_staleness": 3}
-    outcome = run(
-        small(images, privacy=PRIVACY, rounds=rounds | {"min_updates": 0, "task_s": 1.5}, simulate=SLOW), tmp_path
-    )
+    (tmp_path / "trace.yaml").write_text("flat-0: 2.5")
+    simulate = {"latency": {"name": "trace", "params": {"file": tmp_path / "trace.yaml"}}}
+    rounds = {"versions": 12, "in_flight": 4, "quorum": 2, "floor": 1, "grace_s": 0.1, "task_s": 2, "min_updates": 0}
+    outcome = run(small(images, privacy=PRIVACY, rounds=rounds, simulate=simulate), tmp_path)
     late = [event.facts["base"] for event in events(outcome.events, "late")]
     rejected = [event.facts["base"] for event in events(outcome.events, "rejected")]
     assert min(late) >= 3  # the opening has a quarter of the rounds

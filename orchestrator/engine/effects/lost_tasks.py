@@ -26,7 +26,7 @@ def report(runtime: Runtime, run: str, task: OpenTask, reason: Reason) -> None:
 
 def report_outdated(runtime: Runtime, run: str, state: RunState, task: OpenTask) -> None:
     """Report a task whose update would no longer count."""
-    if task.group not in state.rounds or state.lag(task) <= state.spec.max_staleness:
+    if task.group not in state.rounds or not state.is_outdated(task):
         report(runtime, run, task, Cause.MOVED.reason("its owners have moved to another variant"))
     else:
         report(runtime, run, task, NOT_BEGUN if task.started_at is None else Cause.TOO_STALE.reason())
