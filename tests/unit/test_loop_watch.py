@@ -167,6 +167,34 @@ def test_the_service_replaces_a_loop_that_hangs_and_leaves_no_process(spool, how
         supervisor.stop()
 
 
+DEADLOCK = """
+import sys, threading
+from quorate.infra.queues.hang_watch import pulse
+from quorate.orchestrator.service import loop_process
+
+def wait_for_ever(job):
+    pulse(1.0)
+    threading.Event().wait()
+
+loop_process.run = wait_for_ever
+loop_process.main(sys.argv[1])
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows that a thread waits")
+def test_the_real_process_sends_its_pulses_and_logs_where_it_hangs(spool, monkeypatch):
+    monkeypatch.setattr("quorate.orchestrator.service.supervisor._kill", lambda _: None)  # it may be slow to write
+    job, supervisor, seconds = spool.job("r"), Supervisor(spool, 1, (sys.executable, "-c", DEADLOCK)), count()
+    supervisor.step(0)
+    try:
+        eventually(lambda: supervisor.step(0) or supervisor.loops[job].watch.allowed_s == 1, "its pulse arrives")
+        eventually(lambda: supervisor.step(next(seconds)) or "wait_for_ever" in job.log.read_text(), "it says where")
+        assert "hung" in obstacle(spool, job)
+    finally:
+        supervisor.stop()
+
+
 @pytest.fixture
 def frozen():
     """A frozen process in a session of its own."""
