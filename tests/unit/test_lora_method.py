@@ -22,6 +22,7 @@ from quorate.learning.linear.frozen_probe import PENALTY, Probe
 from quorate.learning.method import Examples
 from quorate.learning.methods.lora import WEIGHT, FederatedLora, lr_factor
 from quorate.orchestrator.engine.core.decide import attendance
+from quorate.orchestrator.engine.core.facts import Listened
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring.time_left import TimeLeft, time_left_of
 from quorate.orchestrator.outcome import tuning
@@ -164,9 +165,12 @@ def test_the_verdict_follows_the_interval(gain, start, end):
 def test_the_last_scores_do_not_wait_for_hours_if_the_pool_is_dead(now, started_at, gives_up):
     state = state_of(plan(resolved()).experiment.model_copy(update={"sites": None}), version=15)
     state.open["t"] = OpenTask(task_id="t", kind="evaluate", base=15, clients=(), asked_at=0, started_at=started_at)
+    applied(state, Listened(0))
     assert any(isinstance(action, Expired) for action in attendance.check(state, now)) == gives_up
     applied(state, Resent(version=15, task_id="t", attempt=2, reason=Cause.WORKER_GONE.reason()), at=now)
-    assert not attendance.check(state, now + 100), "a worker that has just died gets time to return"
+    applied(state, Listened(now))
+    is_patient = not attendance.check(state, now + 100)
+    assert is_patient != gives_up, "a worker that has just died gets time to return"
 
 
 def test_the_time_left_follows_the_last_rounds_and_counts_down():
