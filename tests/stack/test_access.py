@@ -234,13 +234,13 @@ def test_old_keys_work_until_they_are_retired_and_a_replay_keeps_what_they_signe
     assert authors(operator.loop) == authors(operator.new_loop()) == ["decision", "manifest", "manifest", REFUSED]
 
 
-def test_only_the_first_tasks_of_a_site_may_outlast_their_deadline(operator: Operator) -> None:
+def test_only_the_first_tasks_of_a_run_may_outlast_their_deadline(operator: Operator) -> None:
     bus, describe = CeleryBus(operator.url, WallClock()), DESCRIBE_TASK.model_copy(update={"deadline_s": 7.0})
     train, limits = describe.model_copy(update={"kind": "train"}), []
     for task, site in ((describe, "clinic"), (describe, None), (train, "clinic")):
         bus.send(task, site)
         limits.append(min(json.loads(client(operator.url).lpop(KEYS + queue(site)))["headers"]["timelimit"]))
-    assert limits == [70, 7, 7]
+    assert limits == [70, 70, 7]
 
 
 def test_a_removed_site_is_out_at_once_and_its_earlier_answers_replay(operator: Operator) -> None:

@@ -27,7 +27,7 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring.time_left import TimeLeft, time_left_of
 from quorate.orchestrator.outcome import tuning
 from quorate.schemas.causes import Cause
-from quorate.schemas.decisions import Expired, Resent
+from quorate.schemas.decisions import Expired, Resent, Started
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
@@ -167,10 +167,11 @@ def test_the_last_scores_do_not_wait_for_hours_if_the_pool_is_dead(now, started_
     state.open["t"] = OpenTask(task_id="t", kind="evaluate", base=15, clients=(), asked_at=0, started_at=started_at)
     applied(state, Listened(0))
     assert any(isinstance(action, Expired) for action in attendance.check(state, now)) == gives_up
+    applied(state, Started(version=15, task_ids=("t",)), at=now)
+    applied(state, Listened(now))
     applied(state, Resent(version=15, task_id="t", attempt=2, reason=Cause.WORKER_GONE.reason()), at=now)
     applied(state, Listened(now))
-    is_patient = not attendance.check(state, now + 100)
-    assert is_patient != gives_up, "a worker that has just died gets time to return"
+    assert not attendance.check(state, now + 100), "a worker that has just died gets time to return"
 
 
 def test_the_time_left_follows_the_last_rounds_and_counts_down():
