@@ -8,7 +8,7 @@ data:
 public: {name: shapes, params: {per_class: 10, seed: 77}}
 model: {backbone: tiny}
 method: {name: perada, params: {distilled: 10}}
-rounds: {versions: 20, in_flight: 8, quorum: 6, floor: 4, grace_s: 2, deadline_s: 60}
+rounds: {versions: 20, in_flight: 8, quorum: 6, floor: 4, grace_s: 2, deadline_s: 60, keep_latest: false}
 codec: {name: fp16}
 evaluate: {every: 5, final: true}
 simulate:
