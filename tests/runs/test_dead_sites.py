@@ -78,7 +78,8 @@ def test_the_result_of_a_short_run_waits_only_briefly(task_s, sites):
 def test_a_site_that_returns_trains_or_finds_the_model_in_its_queue(seconds, sites):
     outcome, _ = away(sites, seconds, FIXED)
     report, is_in_time = outcome.report, seconds < RETURN_S
-    assert (report.ledger["south"].accepted + report.ledger["south"].late >= 3) == is_in_time
+    # Two versions were left for south, and the round in which it went offline has made one of them.
+    assert report.ledger["south"].accepted + report.ledger["south"].late == (2 if is_in_time else 1)
     left = [(task.kind, task.base) for task, _ in sites.queues["south"]]
     assert (("evaluate", report.version) in left) != is_in_time
 

@@ -50,7 +50,7 @@ def images(tmp_path_factory):
     return root
 
 
-def restless(images: Path, folder: Path, method):
+def restless(images: Path, folder: Path, method, deadline_s: float = 60):
     """Each task takes a second. One owner misses every other round, one joins late, and one leaves for good."""
     (folder / "trace.json").write_text(json.dumps({"slow-0": 1.9}))
     simulate = {
@@ -61,8 +61,8 @@ def restless(images: Path, folder: Path, method):
     document = {
         "data": {"params": {"root": str(images)}, "partition": "by_domain"}, "method": method,
         "model": "tiny" if method["name"] == "promptfl" else BACKBONE, "secure_aggregation": True,
-        "rounds": rounds | {"versions": 6, "tolerance": 0}, "simulate": simulate, "use_all_labels": False,
-        "evaluate": {"every": 0, "final": False},
+        "rounds": rounds | {"versions": 6, "tolerance": 0, "deadline_s": deadline_s}, "simulate": simulate,
+        "use_all_labels": False, "evaluate": {"every": 0, "final": False},
     }  # fmt: skip
     return read(document, "r", {})
 
@@ -101,7 +101,7 @@ def test_the_observer_finds_the_leak_of_repeated_means(images, tmp_path, monkeyp
 def test_all_versions_have_the_moments_of_the_first_sum(images, tmp_path, monkeypatch):
     clients, train = [], FedClip.train
     monkeypatch.setattr(FedClip, "train", lambda self, client: clients.append(client) or train(self, client))
-    outcome = run(restless(images, tmp_path, NARROW), tmp_path)
+    outcome = run(restless(images, tmp_path, NARROW, deadline_s=0.14), tmp_path)  # the slow owner times out
     first = [client.train.x for client in clients if not client.base and client.name != "slow-0"]
     pooled = torch.nn.functional.normalize(torch.cat(first), dim=1)
     for name, expected in {"mean": pooled.mean(dim=0), "deviation": pooled.std(dim=0, correction=0)}.items():

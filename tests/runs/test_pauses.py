@@ -17,8 +17,8 @@ from tests.support.small_runs import events
 from tests.support.toys import ToyBackbone
 
 TWO_OF_THREE = {"quorum": 2, "floor": 2}
-BY_DEADLINE = {"min_updates": 0}
-"""Only such a run pauses for a site's last scores, or waits for the classes of an offline one."""
+BY_DEADLINE = {"max_staleness": 0}
+"""Such a run gives a silent site a whole deadline, and so pauses for its last scores."""
 
 
 @pytest.fixture(scope="module")
@@ -94,14 +94,6 @@ def test_sites_get_the_last_version_without_a_last_evaluation(images, tmp_path):
 def test_a_run_with_its_quorum_does_not_wait_all_of_start_s(images, tmp_path):
     outcome = Federation(tmp_path, images, [Trouble("south", "describe")]).run(federated(TWO_OF_THREE))
     assert began(outcome) == ABSENT_S and events(outcome.events, "described")[0].facts["missing"] == ["south"]
-
-
-def test_it_does_if_the_absent_site_may_have_other_classes(tmp_path):
-    images = painted(tmp_path / "images")
-    (images / "east" / "amber").rename(images / "east" / "yellow")
-    sites = Federation(tmp_path, images, [Trouble("south", "describe", seconds=300)])
-    outcome = sites.run(federated(TWO_OF_THREE | BY_DEADLINE))
-    assert began(outcome) == 300 and "south" in outcome.report.ledger
 
 
 @pytest.mark.parametrize("pause_s", [0, 3600])

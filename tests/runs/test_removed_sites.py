@@ -108,7 +108,7 @@ def test_a_run_that_can_do_without_the_site_goes_on_at_once(ticking, changes, ki
 def test_a_run_does_not_pause_for_the_last_scores_of_the_site(ticking):
     ticking.troubles = [Trouble("south", "evaluate", 4)]
     ticking.removed = {"south": 100}
-    outcome = ticking.run(experiment(rounds=ALL_FOUR | {"min_updates": 0}))
+    outcome = ticking.run(experiment(rounds=ALL_FOUR | {"max_staleness": 0}))
     assert (outcome.report.status, outcome.report.version) == ("finished", 4)
     assert events(outcome.events, "paused") and outcome.events[-1].at <= 100 + NOTICE_S
 

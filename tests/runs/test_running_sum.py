@@ -33,15 +33,15 @@ def weighted_mean(values):
 
 def test_each_version_is_the_weighted_mean_of_the_latest_models(sites):
     sites.seconds = dict(SLOW)
-    outcome = sites.run(masked())
-    x, models, bases_of_south = [0.0], {}, {1: 0, 5: 1, 9: 5}
+    outcome = sites.run(masked(rounds=ROUNDS | {"min_updates": 3}))
+    x, models, bases_of_south = [0.0], {}, {1: 0, 8: 1, 9: 8}
     for version in range(1, 10):
         models |= {name: (x[-1] + GOALS[name]) / 2 for name in FOUR if name != "south"}
         if version in bases_of_south:
             models["south"] = (x[bases_of_south[version]] + GOALS["south"]) / 2
         x.append(weighted_mean(models))
     assert float(outcome.tensors["all"]["x"]) == pytest.approx(x[-1], abs=1e-4)
-    assert closings(outcome, "counted") == [4, 3, 3, 3, 4, 3, 3, 3, 4]
+    assert closings(outcome, "counted") == [4, 3, 3, 3, 3, 3, 3, 4, 4]
     assert not events(outcome.events, "lost", "rejected")
 
 
