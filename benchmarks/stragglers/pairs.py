@@ -11,6 +11,7 @@ import shutil
 import signal
 from collections.abc import Iterator, Sequence
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from statistics import fmean, median
 from tempfile import TemporaryDirectory
@@ -27,12 +28,13 @@ from benchmarks.stragglers.results import Trial
 from benchmarks.stragglers.trial import measure
 from quorate.workers.governance.site_file import SITE_FILE
 
-METHODS = ("fedclip", "perada", "user_centric", "licfl", "feddf", "fedmd", "zoopfl")
+METHODS = ("perada", "user_centric", "licfl", "feddf", "fedmd", "zoopfl")
 DISTILLING = ("perada", "feddf", "fedmd")
 POLICIES = {"none": {"protection": "none"}, "noise": {"protection": "noise", "epsilon": 10_000}}
 """The budget suffices for all the runs. Each of them takes the default epsilon."""
 HEADS = [
-    "method", "case", "default, s", "synchronous, s", "ratio", "of the rounds", "mean accuracy, %", "slow site, %",
+    "method", "case", "default, s", "synchronous, s", "ratio", "of the rounds", "healthy", "mean accuracy, %",
+    "slow site, %",
 ]  # fmt: skip
 
 
@@ -91,8 +93,8 @@ def main(
 ) -> None:  # fmt: skip
     """Each of the four folders in IMAGES is a site, and the last one is slow.
 
-    Times are medians from `submit` to the final model, and the ratios are medians over the pairs. Accuracies are means,
-    with those of the synchronous runs in parentheses.
+    Times are medians from `submit` to the final model, and the ratios are medians over the pairs. `healthy` is the
+    ratio of one run without a slow site. Accuracies are means, with those of the synchronous runs in parentheses.
     """
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the servers and sites are stopped
     cases = [Case(method, trouble, protection=protection) for method in methods for trouble in troubles]
@@ -111,7 +113,9 @@ def _row(sites: Unmasked, case: Case, repeats: int) -> list[str]:
     seconds = (f"{median(trial.final_seconds for trial in arm):.1f}" for arm in arms)
     ratio = median(ours.final_seconds / other.final_seconds for ours, other in pairs)
     of_rounds = median(_rounds_s(ours) / _rounds_s(other) for ours, other in pairs)
-    figures = [*seconds, f"{ratio:.2f}", f"{of_rounds:.2f}", *_accuracy_cells(sites, arms)]
+    healthy_s = _valid(sites, replace(case, trouble="healthy"), 0).final_seconds
+    healthy = healthy_s / median(other.final_seconds for _, other in pairs)
+    figures = [*seconds, *(f"{share:.2f}" for share in (ratio, of_rounds, healthy)), *_accuracy_cells(sites, arms)]
     click.echo(f"{case.name}: {' | '.join(figures)}", err=True)
     return [case.method, case.trouble, *figures]
 
