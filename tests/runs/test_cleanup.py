@@ -145,7 +145,7 @@ def _version(stage: Stage, loop: HandLoop, *clients: str) -> None:
 
 
 def test_what_an_earlier_attempt_uploaded_goes_with_the_commit() -> None:
-    stage = Stage()
+    stage = Stage(min_updates=0)  # cem never answers
     loop = stage.loop("one")
     loop.step()
     first = stage.task("ann")
