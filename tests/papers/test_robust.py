@@ -300,6 +300,7 @@ def test_two_updates_of_one_owner_are_not_two_owners(images: Path, tmp_path: Pat
     # With a long grace late updates come beside newer ones of the same owners: in these seeds, in 3 to 4 versions.
     slow = {"latency": {"name": "lognormal", "params": {"median_s": 2, "sigma": 1.2}}}
     rounds = {**SYNC, "versions": 12, "floor": 3, "deadline_s": 3, "grace_s": 3, "max_staleness": 5, "retries": 50}
+    rounds |= {"task_s": 3}  # an owner is asked again while its answer is still on the way
     rounds |= {"keep_latest": False, "min_updates": 0}  # a version has only its own updates, and discounts late ones
     for seed in (3, 4):
         made = small(images, aggregator={"name": "median"}, rounds=rounds, simulate=slow, seed=seed)

@@ -59,6 +59,7 @@ def test_three_sites_wait_for_each_other(sites):
 
 
 def test_the_share_of_a_dead_site_leaves_by_a_restart(sites):
+    sites.seconds = {name: 3 for name in FOUR if name != "south"}
     sites.troubles = [Trouble("south", "train", 1, inf)]
     outcome = sites.run(masked(rounds=ROUNDS | {"versions": 14}))
     others = {name: goal for name, goal in GOALS.items() if name != "south"}
