@@ -17,6 +17,8 @@ from quorate.learning.method import Client, Examples, Merged
 from quorate.learning.methods._distillation import distil, divergence, mean_logits
 from quorate.learning.methods.perada import PerAda
 from quorate.learning.training import fit, local_update
+from quorate.orchestrator.experiment.loader import plan, read_experiment
+from quorate.orchestrator.experiment.shipped import shipped_files
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
@@ -305,3 +307,8 @@ def test_no_personal_adapter_is_in_what_travels_and_it_stays_while_its_owner_res
 def test_it_is_refused_without_public_images_in_one_sentence(images: Path, tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="set `public` to a data set"):
         run(planned(images, public=None), tmp_path)
+
+
+def test_a_file_that_distils_linear_heads_beside_late_owners_gets_a_warning_and_no_refusal() -> None:
+    (warning,) = plan(read_experiment(shipped_files()["perada"], ["rounds.keep_latest=true"])).warnings
+    assert "distilled" in warning and "rounds.keep_latest" in warning

@@ -46,6 +46,9 @@ class Teaching(Frozen):
             yield from unused(self, *Teaching.model_fields, because="distilled is 0")
         elif is_plain_mean and kinds == [("linear", "uniform")]:
             reason = "the mean of linear heads already gives their mean logits (set distilled: 0)"
+            if may_be_late:  # a mean that the rounds keep whole is no mistake of the file, so it is not refused
+                yield f"distilled adds nothing with rounds.keep_latest, because {reason}"
+                return
             yield NoEffect(f"distilled has no effect, because {reason}")
             yield from unused(self, *Teaching.model_fields, because=reason)
 
