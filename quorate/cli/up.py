@@ -55,8 +55,8 @@ INSPECTIONS = 3
 """How often Flower looks for the queue of a new site. It waits only a second for the answer of a busy relay."""
 _EPILOG = """\
 It needs valkey-server or redis-server, and weed (SeaweedFS 4.17 or newer) or minio, on the PATH or beside Python.
---public needs SeaweedFS 4.34 or newer, or conda-forge's 4.18. Without it, a new folder prefers MinIO. After each start
-of SeaweedFS, writes wait for up to 15 seconds.
+--public needs SeaweedFS 4.34 or newer, or conda-forge's 4.18. Otherwise a new folder prefers MinIO, until its first
+--public moves the store. After each start of SeaweedFS, writes wait for up to 15 seconds.
 
 While it runs with --public, other commands in this folder use its settings, unless you have set your own.
 
@@ -142,6 +142,8 @@ def up(
         has_keys = sites or signed or options or is_public(FOLDER)
         if workers == 0 and not has_keys:
             raise ConfigError("with --workers 0 and no sites, nobody would work", hint="add --public or --site")
+        if "public" in options and not is_public(FOLDER):  # a plain `quorate up` has chosen MinIO, and not its user
+            move_store = move_store or runs_on_minio(FOLDER)
         if "public" in options or is_public(FOLDER):
             refuse_known_holes(FOLDER, moves=move_store)
         federation = Federation.prepare(FOLDER, sites, options) if has_keys else None

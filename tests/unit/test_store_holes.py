@@ -52,16 +52,36 @@ def test_any_other_is_refused_with_the_cure(install: Install, tmp_path: Path, re
         refuse_known_holes(tmp_path, moves=True)
 
 
-def test_a_folder_on_minio_is_refused_before_it_becomes_public_and_is_closed_to_other_users(
+def test_a_folder_without_seaweedfs_is_refused_before_it_becomes_public_and_is_closed_to_other_users(
     install: Install, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    install("4.44")
+    install()
     monkeypatch.chdir(tmp_path)
     (UP_FOLDER / "minio").mkdir(parents=True)
     UP_FOLDER.chmod(0o755)  # as after a restore from a backup
     done = command("up", "--public", f"127.0.0.1:{free_port()}", "--listen", "127.0.0.1")
     assert isinstance(done.exception, ConfigError)
-    assert "MinIO" in done.exception.message and "--move-store" in done.exception.hint
+    assert "MinIO" in done.exception.message and "conda install" in done.exception.hint
     assert not is_public(UP_FOLDER)
     assert UP_FOLDER.stat().st_mode & 0o077 == 0
-    refuse_known_holes(UP_FOLDER, moves=True)
+
+
+def test_a_store_on_minio_is_refused_unless_it_moves(install: Install, tmp_path: Path) -> None:
+    install("4.44")
+    (tmp_path / "minio").mkdir()
+    with pytest.raises(ConfigError, match=r"MinIO.*--move-store"):
+        refuse_known_holes(tmp_path, moves=False)
+    refuse_known_holes(tmp_path, moves=True)
+
+
+def test_the_first_public_start_of_a_folder_moves_its_store(
+    install: Install, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    install("4.44")
+    monkeypatch.chdir(tmp_path)
+    moved: list[Path] = []
+    monkeypatch.setattr("quorate.cli.up.Federation.prepare", lambda *_: None)
+    monkeypatch.setattr("quorate.cli.up.move_to_seaweedfs", lambda folder, *_: moved.append(folder))  # as if stopped
+    (UP_FOLDER / "minio").mkdir(parents=True)
+    done = command("up", "--public", f"127.0.0.1:{free_port()}", "--workers", "0")
+    assert (done.exception, moved) == (None, [UP_FOLDER])
