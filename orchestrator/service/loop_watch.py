@@ -15,7 +15,7 @@ from quorate.infra.queues.hang_watch import HUNG_S, LONGEST_STEP_S
 from quorate.orchestrator.storage.lease import IDLE_S, UNLEASED_S, WORKING_SHARE
 
 BUSY_S = 600.0
-"""Seconds of the processor that a loop with a lease may use between two pulses."""
+"""Seconds for which a loop with a lease may compute between two pulses. Several cores at once count as one."""
 
 
 class Usage(NamedTuple):
@@ -59,7 +59,7 @@ class LoopWatch:
         step_s, used_s = min(now - self.looked_at, LONGEST_STEP_S), max(0.0, usage.cpu_s - self.cpu_s)
         self.looked_at, self.cpu_s = now, usage.cpu_s
         self.frozen_s = self.frozen_s + step_s if usage.state == "frozen" and not used_s else 0.0
-        self.busy_s += used_s
+        self.busy_s += min(used_s, step_s)
         if usage.state != "working" and used_s < WORKING_SHARE * step_s:
             self.idle_s += step_s
 

@@ -121,9 +121,10 @@ class Supervisor:
         pulses = read_pulses(self._pulses_in)
         for job, loop in self.loops.items():
             pid = loop.child.process.pid
-            loop.watch.look(usage_of(pid), now)
-            if pid in pulses:
-                loop.watch.hear(pulses[pid])
+            if not loop.watch.hang:  # once it is killed, it would no longer look frozen
+                loop.watch.look(usage_of(pid), now)
+                if pid in pulses:
+                    loop.watch.hear(pulses[pid])
             if loop.watch.hang and loop.child.process.poll() is None:
                 loop.child.process.send_signal(signal.SIGUSR1)
                 time.sleep(TRACEBACK_S)

@@ -145,7 +145,7 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
         reason = remark = f"waits for {NO_ROOM}"
     elif waits_for := obstacle(spool, job):
         status = "unfinished"
-        reason = remark = f"waits for {waits_for}"
+        doing = reason = remark = f"waits for {waits_for}"  # the table may cut the remark
     else:
         status = "running"
         waiting = progress.waiting_now() if progress else WaitingEvent()
@@ -163,7 +163,7 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
     experiment = progress.experiment.model_dump() if progress else job.submission().experiment
     run = RunTimeline.model_validate(facts | known | {"protection_label": protection_label(experiment or {})})
     if progress is None:
-        return Row(run, (None, None), remark)
+        return Row(run, (None, None), remark, doing=doing)
     scores = progress.mean, progress.worst
     return Row(run, scores, remark, progress.measure, progress.left_out, progress.scored_version, doing)
 

@@ -25,6 +25,7 @@ from quorate.orchestrator.storage import lease as lease_module
 from quorate.orchestrator.storage.lease import CALL_S, IDLE_S, UNLEASED_S, Lease, LeasedBlobs, loop_name
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.errors import LeaseLost, StoreUnavailable
+from quorate.status.run_rows import footnotes, row_of
 from tests.support.up_process import eventually
 
 LOOP = f"""
@@ -54,6 +55,7 @@ def seconds_until_hang(state, cores, allowed_s=IDLE_S, step_s=1):
         pytest.param("frozen", 0, CALL_S, HUNG_S, id="frozen in a transfer"),
         pytest.param("waiting", 0.005, IDLE_S, IDLE_S + HUNG_S, id="deadlock beside living threads"),
         pytest.param("working", 1, IDLE_S, BUSY_S, id="endless computation"),
+        pytest.param("working", 64, IDLE_S, BUSY_S, id="many cores have as long as one"),
         pytest.param("waiting", 0, UNLEASED_S, UNLEASED_S + HUNG_S, id="deadlock before the lease"),
     ],
 )
@@ -202,6 +204,27 @@ def frozen():
         freeze(process.pid)
         yield process
         process.kill()
+
+
+@pytest.mark.slow
+def test_a_frozen_loop_that_dies_slowly_keeps_its_name_in_the_list_of_runs(spool, monkeypatch):
+    states, killed = SimpleNamespace(now="frozen"), []
+    monkeypatch.setattr("quorate.orchestrator.service.supervisor.usage_of", lambda _: Usage(states.now, 0.0))
+    monkeypatch.setattr("quorate.orchestrator.service.supervisor._kill", killed.append)
+    monkeypatch.setattr("quorate.orchestrator.service.supervisor.TRACEBACK_S", 0)
+    job, supervisor, seconds = spool.job("r"), Supervisor(spool, 1, ("sh", "-c", "sleep 600")), count()
+    supervisor.step(0)
+    try:
+        process = supervisor.loops[job].child.process
+        monkeypatch.setattr(process, "send_signal", lambda _: None)
+        eventually(lambda: supervisor.step(2 * next(seconds)) or bool(killed), "it is killed")
+    finally:
+        os.killpg(process.pid, signal.SIGKILL)
+    process.wait()
+    states.now = "waiting"
+    supervisor.step(2 * next(seconds))
+    (note,) = footnotes([row_of(None, spool, "r", [], is_stored=False)])
+    assert note.startswith("r: waits for a restart") and "frozen" in note
 
 
 def test_a_frozen_loop_of_an_earlier_service_is_named_and_killed(spool, frozen):
