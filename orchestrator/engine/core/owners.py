@@ -294,4 +294,4 @@ def model_origins(state: RunState) -> set[tuple[int, str]]:
     admissible = {(base, group) for group, current in state.rounds.items() for base in current.bases}
     begun = {(task.base, task.group) for task in state.open.values() if task.kind != "describe"}
     newest = {(current.base, group) for group, current in state.rounds.items()}
-    return begun | ((given_up | waiting) & admissible) | newest
+    return begun | waiting | (given_up & admissible) | newest

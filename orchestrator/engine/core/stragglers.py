@@ -124,7 +124,7 @@ def must_hold(state: RunState, now: float) -> bool:
     if not state.versions_left:
         return is_down_to_reserve(state)
     is_idle = all(state.status(task.site).is_offline for task in state.tasks_that("train"))
-    return (is_idle and is_down_to_reserve(state) and not variants.unheard(state, now)) or has_settled(state, now)
+    return (is_idle and is_down_to_reserve(state) and not may_use_reserve(state, now)) or has_settled(state, now)
 
 
 def reserved_versions(state: RunState) -> int:
@@ -140,6 +140,14 @@ def is_down_to_reserve(state: RunState) -> bool:
     for mode in state.rules.modes:
         reserve = mode.reserve(state, reserve)
     return state.versions_left in reserve
+
+
+def may_use_reserve(state: RunState, now: float) -> set[str]:
+    """Return the variants that need reserved versions for a live owner's first update.
+
+    The last two stay for a site that has yet to join: one finds its variant, and the other trains that.
+    """
+    return set() if state.versions_left <= 2 and joining_sites(state) else variants.unheard(state, now)
 
 
 def joining_sites(state: RunState) -> frozenset[str]:

@@ -174,6 +174,7 @@ def _about(update: Accepted) -> dict[str, object]:
 
 def _open_round(state: RunState, version: int, group: str, at: float) -> None:
     state.version = version
+    state.has_newcomers = False  # no commit keeps it
     if admission.is_of_earlier_stage(state, version - 1):
         state.latest = {}
     state.rounds[group] = groups.opened(state.rounds[group], version, at, state.spec.max_staleness + 1)

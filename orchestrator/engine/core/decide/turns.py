@@ -27,8 +27,8 @@ def turns(state: RunState, now: float) -> Turns:
     if not variants.has_variants(state):
         return Turns([group for group in groups if group not in state.closing], groups)
     if stragglers.is_down_to_reserve(state):
-        unheard = variants.unheard(state, now)
-        groups = [group for group in groups if group in unheard]
+        allowed = stragglers.may_use_reserve(state, now)
+        groups = [group for group in groups if group in allowed]
     found = _in_step(state, groups, now) if stragglers.is_synchronous(state) else _at_own_pace(state, groups, now)
     return Turns([group for group in found.served if group not in state.closing], found.closing)
 
