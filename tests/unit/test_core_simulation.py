@@ -1,16 +1,18 @@
-"""Seeded schedules for the engine's core. `tests/support/simulation/audit.py` has what each of them must keep to.
+"""Seeded schedules for the engine's core. `audit.py` and `stragglers.py` of `tests/support/simulation` have the rules.
 
 A failure names its seed. To run that alone: `python -m tests.support.simulation.schedule SEED`.
 """
 
 from collections import Counter
+from dataclasses import replace
 from math import inf
 
 import pytest
 
-from quorate.orchestrator.engine.core import facts, owners, pauses, round_rule
+from quorate.orchestrator.engine.core import facts, owners, pauses, round_rule, stragglers, variants
 from quorate.orchestrator.engine.core.apply import WRITERS
-from quorate.orchestrator.engine.core.state import Phase
+from quorate.orchestrator.engine.core.decide import tasks
+from quorate.orchestrator.engine.core.state import Phase, RunState
 from quorate.schemas.decisions import Retried
 from tests.support.simulation.audit import Violation
 from tests.support.simulation.scenario import KINDS
@@ -43,10 +45,32 @@ COMMON = (
     "states compared",
     "decisions compared",
     "purity checked",
+    "wait judged",
+    "contribution checked",
+    "pool's task sent again: still encoding",
+    "pool's task sent again: worker gone",
+    "owner joined a variant",
+    "owner moved",
+    "refinement done",
+    "refinement failed",
+    "refinement given up",
+    "share replaced",
+    "share stays",
+    "sum restarted",
 )
 """At least one schedule in a hundred reaches each of these situations."""
 
-RARE = ("rejected: counted", "rejected: too stale", "stopped: the model has settled")
+RARE = (
+    "rejected: counted",
+    "rejected: too stale",
+    "rejected: moved",
+    "stopped: the model has settled",
+    "merge sent again: lost on the way",
+    "merge sent again: still encoding",
+    "merge sent again: worker gone",
+    "refinements side by side",
+    "wait: OTHER_VARIANT",
+)
 
 
 def situations_in(seeds):
@@ -120,17 +144,75 @@ def never_end_a_pause(monkeypatch):
     monkeypatch.setattr(pauses, "limit_s", lambda state, absent: inf)
 
 
+def wait_for_every_slow_owner(monkeypatch):
+    monkeypatch.setattr(stragglers, "_needed_for_end", lambda state, group, tasks, now: tasks)
+
+
+def end_without_a_slow_owner(monkeypatch):
+    monkeypatch.setattr(stragglers, "_needed_for_end", lambda state, group, tasks, now: [])
+
+
+def give_the_pool_no_time_to_encode(monkeypatch):
+    monkeypatch.setattr(tasks, "may_keep_encoding", lambda task, cause: False)
+
+
+def count_on_no_new_worker_of_the_pool(monkeypatch):
+    monkeypatch.setattr(RunState, "pool_gone_at", lambda state: state.signs(None).silent_since + state.spec.deadline_s)
+
+
+def let_fast_variants_use_up_the_versions(monkeypatch):
+    monkeypatch.setattr(variants, "needs", lambda state, now: {})
+
+
+def overlook_that_an_owner_has_moved(monkeypatch):
+    monkeypatch.setattr(RunState, "has_moved", lambda state, task, client: task.group not in state.rounds)
+
+
+def commit_without_the_other_refinements(monkeypatch):
+    dump = RunState.dump
+    monkeypatch.setattr(RunState, "dump", lambda state: dump(state) | {"refining": ()})
+
+
+def keep_updates_held_after_a_refinement(monkeypatch):
+    end = WRITERS[facts.RefinementEnded]
+
+    def end_and_keep(state, ended):
+        held = state.held
+        end(state, ended)
+        state.held = held
+
+    monkeypatch.setitem(WRITERS, facts.RefinementEnded, end_and_keep)
+
+
+def keep_the_shares_of_a_restarted_sum(monkeypatch):
+    merge = WRITERS[facts.Merged]
+
+    def merge_without_restart(state, merged):
+        return merge(state, replace(merged, shares=merged.shares or None))
+
+    monkeypatch.setitem(WRITERS, facts.Merged, merge_without_restart)
+
+
 @pytest.mark.parametrize(
-    ("plant", "finding"),
+    ("plant", "kind", "finding"),
     [
-        (forget_who_has_counted, "an update counts twice"),
-        (do_without_members, "a sum has other members"),
-        (close_one_below_the_floor, "a sum is below its floor"),
-        (keep_the_deadline_in_a_replayed_retry, "a replay has another state.rounds"),
-        (never_end_a_pause, "the run (waits forever|never ends)"),
+        (forget_who_has_counted, "plain", "an update counts twice"),
+        (do_without_members, "demanded members", "a sum has other members"),
+        (close_one_below_the_floor, "variants", "a sum is below its floor"),
+        (keep_the_deadline_in_a_replayed_retry, "demanded members", "a replay has another state.rounds"),
+        (never_end_a_pause, "same members", "the run (waits forever|never ends)"),
+        (wait_for_every_slow_owner, "plain", "has its quorum, and waits"),
+        (end_without_a_slow_owner, "refined", "is live, and has not contributed"),
+        (give_the_pool_no_time_to_encode, "pool", "the run fails"),
+        (count_on_no_new_worker_of_the_pool, "pool", "the run fails"),
+        (let_fast_variants_use_up_the_versions, "variants", "is live, and has not contributed"),
+        (overlook_that_an_owner_has_moved, "variants", "counts in another variant"),
+        (commit_without_the_other_refinements, "refined", "a replay has another state.closing"),
+        (keep_updates_held_after_a_refinement, "refined", "a replay has another state.held"),
+        (keep_the_shares_of_a_restarted_sum, "running sum", "the sum holds other shares"),
     ],
 )
-def test_a_planted_fault_is_found(plant, finding, monkeypatch):
+def test_a_planted_fault_is_found(plant, kind, finding, monkeypatch):
     plant(monkeypatch)
     with pytest.raises(Violation, match=rf"^seed \d+: .*{finding}"):
-        situations_in(range(SLOW_SEEDS.stop))
+        situations_in(seed for seed in range(SLOW_SEEDS.stop) if Schedule(seed).scenario.kind == kind)

@@ -51,7 +51,7 @@ class MadeUpContext:
 
     def write(self, commit):
         self.may_crash("before the commit")
-        self.journal.check_commit(commit)
+        self.journal.check_commit(commit, self.world.replaced)
         self.world.commit = commit
         self.may_crash("after the commit")
         yield facts.Committed(commit)

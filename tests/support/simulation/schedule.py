@@ -16,6 +16,7 @@ from tests.support.simulation.audit import Audit, Violation, require
 from tests.support.simulation.loop import SimulatedLoop
 from tests.support.simulation.scenario import draw
 from tests.support.simulation.start import scored_version_0
+from tests.support.simulation.stragglers import check_contributions, check_wait
 from tests.support.simulation.world import World
 
 CRASH_RATES = {
@@ -65,7 +66,7 @@ class Schedule:
         self.audit.reached.update([outcome, f"{outcome}: {self.scenario.kind}"])
         if self.scenario.must_finish:
             self.audit.reached["all sites return"] += 1
-        return self.audit.reached
+        return +self.audit.reached
 
     def report(self, lines=0):
         how = f"All of it: python -m tests.support.simulation.schedule {self.seed}"
@@ -74,7 +75,8 @@ class Schedule:
     def _run_to_end(self):
         while True:
             try:
-                if self._run_loop().phase is not Phase.START:
+                if (state := self._run_loop()).phase is not Phase.START:
+                    check_contributions(state, self.audit)
                     return "finished"
             except Crash:
                 self.world.advance(self.world.now() + self.random.choice((0, 0, 1, 5, 50)))
@@ -87,6 +89,8 @@ class Schedule:
         loop = SimulatedLoop(self.world, self.audit, self._may_crash)
         while not isinstance(step := self._decide(loop.state), End):
             self.audit.check_step(step)
+            if isinstance(step, Wait):
+                check_wait(loop.state, step, self.audit)
             if isinstance(step, Wait) and step.cause is WaitCause.PAUSE:
                 paused = loop.state.paused_for(self.world.now())
                 require(not paused or paused - loop.state.removed, "the run pauses only for removed sites")

@@ -9,19 +9,23 @@ from quorate.orchestrator.engine.effects.context import Effects
 from quorate.schemas.decisions import Sent
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.experiment import Setting
-from quorate.schemas.messages import ALL
 from quorate.schemas.run_records import Commit, OpenTask
 from tests.support.simulation.scenario import CLASSES, RUN
 from tests.support.states import BLOB
 
-VERSION_0 = {"run": RUN, "version": 0, "setting": BLOB, "models": {0: {ALL: BLOB}}, "journal": BLOB}
+VERSION_0 = {"run": RUN, "version": 0, "setting": BLOB, "journal": BLOB}
+
+
+def _version_0(scenario):
+    variants = scenario.method.first(scenario.clients)
+    return VERSION_0 | {"models": {0: dict.fromkeys(variants.groups, BLOB)}, "assignment": variants.assignment}
 
 
 def scored_version_0(scenario):
     """The commit of a run that has had no trouble so far."""
     descriptions = tuple(scenario.descriptions.values())
-    scored = {f"v0-evaluate-{site}": 0 for site in scenario.descriptions}
-    return Commit(**VERSION_0, at=0.0, descriptions=descriptions, finished=scored, cursor="0")
+    scored = {f"v0-evaluate-{site or 'pool'}": 0 for site in scenario.descriptions}
+    return Commit(**_version_0(scenario), at=0.0, descriptions=descriptions, finished=scored, cursor="0")
 
 
 class MadeUpStart(Effects):
@@ -64,7 +68,7 @@ class MadeUpStart(Effects):
     def _describe(self):
         """Returns the invitations of the sites that have not answered."""
         state = self.state
-        yield self._stage(start.Describe(), [self._task("describe", site) for site in state.rules.sites])
+        yield self._stage(start.Describe(), [self._task("describe", site) for site in self.scenario.descriptions])
         checked = start.described(state)
         fitting = tuple(checked.fitting)
         yield facts.Described(fitting, checked.refused)
@@ -100,7 +104,7 @@ class MadeUpStart(Effects):
         invited = [self._task("describe", site, "invite") for site in sorted(deferred)]
         without_worker = sorted(start.sites_without_worker(state))
         return Commit(
-            **VERSION_0,
+            **_version_0(self.scenario),
             at=self.world.now(),
             began=self.world.now(),
             descriptions=tuple(description for description in state.descriptions if description.site not in deferred),
@@ -112,7 +116,7 @@ class MadeUpStart(Effects):
         )
 
     def _task(self, kind, site, name=""):
-        task_id = f"v0-{name or kind}-{site}"
+        task_id = f"v0-{name or kind}-{site or 'pool'}"
         return OpenTask(task_id=task_id, kind=kind, base=0, clients=(), site=site, asked_at=self.world.now())
 
     def _stage(self, stage, tasks):
