@@ -55,9 +55,9 @@ class Rounds(Frozen):
     at one site take turns unless you set `in_flight`.
 
     versions: the number of versions to commit. in_flight: the most owners that are asked at the same time.
-    quorum: the number of updates that closes a round. If that is all owners, the rounds are synchronous: they wait for
-    every live owner, even after the deadline. floor: the fewest updates with which a round may close at its
-    deadline. grace_s: how long to wait for more updates after the quorum.
+    quorum: the number of updates that closes a round. If that is all owners, rounds with `at_close` are synchronous:
+    they wait for every live owner, even after the deadline. floor: the fewest updates with which a round may close at
+    its deadline. grace_s: how long to wait for more updates after the quorum.
     deadline_s: how long a round waits for its quorum, and how long a worker may hang or be silent. A task may take ten
     deadlines.
     task_s: how long a task may take instead, while its worker keeps computing.
@@ -142,8 +142,11 @@ class Rounds(Frozen):
         return self.max_staleness if self.max_staleness < ANY_STALENESS else KEPT_VERSIONS
 
     def is_synchronous(self, owners: int) -> bool:
-        """Whether the quorum spares none of so many owners. Each round then waits for all that are live."""
-        return self.quorum >= min(owners, self.in_flight)
+        """Whether the quorum spares none of so many owners. Each round then waits for all that are live.
+
+        With `at_arrival` such a round would not end: each update lets another owner be asked.
+        """
+        return self.refill == "at_close" and self.quorum >= min(owners, self.in_flight)
 
     @property
     def task_ttl_s(self) -> float:

@@ -58,6 +58,12 @@ def test_fedbuff_makes_a_version_of_each_buffer_and_discounts_late_updates(image
     assert late.facts["lag"] > 2 and weight == pytest.approx(late.facts["weight"] / (1 + late.facts["lag"]) ** 0.5)
 
 
+def test_the_buffer_of_fedbuff_may_be_as_large_as_its_concurrency(images, tmp_path):
+    rounds = {"versions": 4, "in_flight": 2, "quorum": 2, "floor": 2, "refill": "at_arrival", **PAPER}
+    outcome = beside_slow(images, tmp_path, rounds)
+    assert {e.facts["counted"] for e in events(outcome.events, "closed")} == {2}
+
+
 def test_fedasync_makes_a_version_of_each_update(images, tmp_path):
     rounds = {
         "versions": 14,
