@@ -245,7 +245,7 @@ class Commit(Frozen):
     finished: the bases of answered tasks, except those older than every open task. seen: (client, base, group) of
     counted updates, as long as another one with the same base could be admitted.
     assignment: the group of each client. rounds: the open round of each group that still trains.
-    placed: by client, its updates before it came into its present group.
+    placed: by client, its updates that do not count for `min_updates`: of an earlier group, or only preparing.
     seq: the number of training tasks so far. staleness: the number of counted updates by lag.
     revealed: how often a client was in a sum that was unmasked but never committed; it costs privacy budget too.
     refused: why sites do not take part, whether they have refused or the run has.

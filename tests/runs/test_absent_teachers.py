@@ -30,13 +30,14 @@ def images(tmp_path_factory):
 def go(images, tmp_path):
     """Runs a method. seconds: of the slow owner's tasks, by their base; the others take one."""
 
-    def ran(method, params, seconds, rounds=ROUNDS, **simulate):
+    def ran(method, params, seconds, rounds=ROUNDS, standardise=False, **simulate):
         trace = tmp_path / "trace.json"
         trace.write_text(json.dumps({SLOW: seconds}))
         changes = {
             "method": {"name": method, "params": params},
             "simulate": {"latency": {"name": "trace", "params": {"file": str(trace)}}, **simulate},
             "evaluate": {"every": 0, "alone": False},
+            "model": {"backbone": {"name": "tests.support.toys:ToyBackbone"}, "standardise": standardise},
         }
         if method != "zoopfl":
             changes["public"] = {"name": "folder", "params": {"root": str(images)}}
@@ -124,3 +125,17 @@ def test_nothing_of_the_auto_encoders_stage_counts_after_it(go, calls, seconds):
     assert after[first + 1]["stand_ins"] == [SLOW]
     client, update = next(pair for pair in trained if (pair[0].name, pair[0].base) == (SLOW, 2))
     assert not any(t.any() for t in client.private.values()) and all(t.any() for t in update.private.values())
+
+
+def test_the_end_waits_for_an_owner_that_was_too_slow_for_the_opening_and_the_auto_encoder(go):
+    closings = events(go("zoopfl", ZOOPFL, 30, standardise=True).events, "closed")
+    assert [SLOW in dict(closed.facts["updates"]) for closed in closings] == [False] * 8 + [True] * 2
+
+
+@pytest.mark.parametrize("prepared", [1, 3], ids=["opening", "auto-encoder too"])
+def test_the_end_waits_for_an_owner_whose_updates_have_only_prepared_the_training(go, prepared):
+    params = ZOOPFL if prepared > 1 else {"pretrain_versions": 0, "latent": 4}
+    seconds = [0.5] * prepared + [30] * 10
+    outcome = go("zoopfl", params, seconds, ROUNDS | {"min_updates": prepared}, standardise=True)
+    bases = [dict(closed.facts["updates"]).get(SLOW) for closed in events(outcome.events, "closed")]
+    assert bases == [*range(prepared), *[None] * (9 - prepared), prepared]

@@ -93,6 +93,17 @@ def test_a_run_stops_early_at_the_same_version_wherever_it_is_killed(images, tmp
         assert facts(resumed(made, tmp_path / str(place), place, after)) == facts(undisturbed), place
 
 
+@pytest.mark.slow
+def test_a_run_stops_early_only_when_the_update_of_a_slow_owner_is_in_its_model(images, tmp_path):
+    (tmp_path / "trace.json").write_text('{"flat-0": 6.5}')
+    simulate = {"latency": {"name": "trace", "params": {"file": tmp_path / "trace.json"}}}
+    rounds = {"versions": 12, "quorum": 3, "floor": 2, "grace_s": 0, "min_updates": 1}
+    evaluate = {"every": 1, "patience": 2}
+    outcome = run(small(images, method={"name": PEAK}, rounds=rounds, evaluate=evaluate, simulate=simulate), tmp_path)
+    assert outcome.report.version == 7
+    assert "flat-0" in {update.client for update in outcome.commit.counted}
+
+
 def test_python_and_the_commands_use_the_best_version(images, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))

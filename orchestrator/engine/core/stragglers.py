@@ -170,10 +170,11 @@ def has_settled(state: RunState, now: float) -> bool:
 
 
 def all_have_counted(state: RunState, now: float) -> bool:
-    """Whether all live clients have their `min_updates`, and no site is about to join."""
+    """Whether all live clients have their `min_updates` in the model, and no site is about to join."""
     if joining_tasks(state):
         return False
-    return not any(_lacking_updates(state, client) for client in _present_clients(state, now))
+    wanted = variants.share_of(state, state.spec.min_updates)
+    return all(merged >= wanted for merged in variants.merged_updates(state, _present_clients(state, now)).values())
 
 
 def slow_sites(state: RunState) -> set[str]:

@@ -4,6 +4,9 @@ Each version updates one variant, so with k variants an owner gets a k-th of the
 of `rounds.min_updates`, but in its present variant. The run keeps these versions for it, however fast the others are.
 """
 
+from collections import Counter
+from collections.abc import Iterable
+
 from quorate.orchestrator.engine.core import owners
 from quorate.orchestrator.engine.core.state import RunState
 
@@ -27,6 +30,12 @@ def _updates_in_variant(state: RunState, client: str) -> int:
     return state.updates_of(client) - state.placed.get(client, 0)
 
 
+def merged_updates(state: RunState, clients: Iterable[str]) -> dict[str, int]:
+    """Return how many updates of each client are in the model of its variant. Accepted ones are not there yet."""
+    unmerged = Counter(client for _, client in state.accepted)
+    return {client: _updates_in_variant(state, client) - unmerged[client] for client in clients}
+
+
 def needs(state: RunState, now: float) -> dict[str, int]:
     """Return how many versions each variant still needs for its live owners. An accepted update needs one too."""
     wanted = share_of(state, state.spec.min_updates)
@@ -42,11 +51,9 @@ def unheard(state: RunState, now: float) -> set[str]:
 
 def _fewest_merged(state: RunState, now: float) -> dict[str, int]:
     """For each variant that can go on, the fewest updates of a live owner that are in its model."""
-    unmerged = state.accepted_clients()
     fewest: dict[str, int] = {}
-    for client in owners.live_clients(state):
+    for client, merged in merged_updates(state, owners.live_clients(state)).items():
         group = state.group_of(client)
-        merged = _updates_in_variant(state, client) - (client in unmerged)
         fewest[group] = min(merged, fewest.get(group, merged))
     return {group: merged for group, merged in fewest.items() if not is_stuck(state, group, now)}
 

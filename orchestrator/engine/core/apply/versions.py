@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 
 from quorate.infra.timer_queue import TimerQueue
-from quorate.orchestrator.engine.core import admission, facts, groups, owners
+from quorate.orchestrator.engine.core import admission, facts, groups, owners, variants
 from quorate.orchestrator.engine.core.apply import records, results, tasks
 from quorate.orchestrator.engine.core.apply.records import time_of
 from quorate.orchestrator.engine.core.facts import JournalEntry, entry
@@ -13,7 +13,7 @@ from quorate.orchestrator.engine.core.state import RunState
 from quorate.schemas.causes import Cause, Reason
 from quorate.schemas.decisions import Closed, Retried, Stopped
 from quorate.schemas.messages import Rejected
-from quorate.schemas.run_records import Accepted, Restart, Validation
+from quorate.schemas.run_records import Accepted, OpenTask, Restart, Validation
 
 
 def retry(state: RunState, retried: Retried) -> Iterator[JournalEntry]:
@@ -80,6 +80,7 @@ def open_next_round(state: RunState, merged: facts.Merged) -> Iterator[JournalEn
     else:
         details |= _keep_latest(state, merged, counted)
         details |= _keep_change(state, merged.change, counted)
+        _discount_preparation(state)
     yield from _record_closing(state, merged, counted, details | dict(merged.details))
     _open_round(state, closed.version + 1, closed.group, merged.at)
     yield from _regroup(state, merged)
@@ -136,6 +137,17 @@ def _keep_change(state: RunState, change: float | None, counted: list[Accepted])
     if not (state.rules.is_incremental and state.is_first_round):  # nobody has scored the candidates of version 1
         state.changes |= {update.client: change for update in (*counted, *in_average)}
     return {"change": change}
+
+
+def _discount_preparation(state: RunState) -> None:
+    """Moments and the updates of a preparing stage train no model. So they never make up all of `min_updates`."""
+    rules = state.rules
+    wanted = variants.share_of(state, state.spec.min_updates)
+    if not wanted or state.version - state.first_version >= rules.moment_rounds + rules.preparing_rounds:
+        return
+    for client, merged in variants.merged_updates(state, state.roster.sites).items():
+        if merged >= wanted:
+            state.placed[client] = state.placed.get(client, 0) + merged - wanted + 1
 
 
 def _record_closing(
@@ -243,7 +255,7 @@ def void(state: RunState, voided: facts.Voided) -> Iterator[JournalEntry]:
         yield _revoke(state, update, voided.rejection, voided.at)
     for task in state.tasks_that("train") if voided.ends_tasks else ():
         if any(client in clients for client in task.clients):
-            yield from records.expire_task(state, task, Reason.of(voided.rejection.reason), voided.at)
+            yield from _take_back(state, task, Reason.of(voided.rejection.reason), voided.at)
 
 
 def expire_outdated(state: RunState, outdated: facts.Outdated) -> Iterator[JournalEntry]:
@@ -251,12 +263,17 @@ def expire_outdated(state: RunState, outdated: facts.Outdated) -> Iterator[Journ
     for task in state.tasks_that("train"):
         if state.is_outdated(task):
             cause = Cause.TOO_STALE if task.group in state.rounds else Cause.MOVED
-            yield from records.expire_task(state, task, cause.reason(), outdated.at)
-            if not state.rules.simulation.drops(task):
-                state.ledger.excuse(task.clients)
+            yield from _take_back(state, task, cause.reason(), outdated.at)
     for task in state.tasks_that("train"):
         if all(state.has_moved(task, client) for client in task.clients):
-            yield from records.expire_task(state, task, Cause.MOVED.reason(), outdated.at)
+            yield from _take_back(state, task, Cause.MOVED.reason(), outdated.at)
+
+
+def _take_back(state: RunState, task: OpenTask, reason: Reason, at: float) -> Iterator[JournalEntry]:
+    """Give up a task that the run has outgrown. Its clients are only slow, so the end still waits for them."""
+    yield from records.expire_task(state, task, reason, at)
+    if not state.rules.simulation.drops(task):
+        state.ledger.excuse(task.clients)
 
 
 def start_anew(state: RunState, anew: facts.StartedAnew) -> None:
