@@ -194,7 +194,7 @@ def test_the_queries_of_updates_that_do_not_count_are_counted(service: Service, 
     from tests.support.embedded import run
     from tests.support.small_runs import QUORUM, SLOW, small
 
-    rounds = {**QUORUM, "versions": 3, "max_staleness": 0}
+    rounds = {**QUORUM, "versions": 3, "max_staleness": 0, "min_updates": 0}
     made = small(paint(tmp_path / "images"), method=zoopfl(service.url), rounds=rounds, simulate=SLOW)
     report = run(made, tmp_path).report
     assert report.wasted_share > 0 and report.queries == sum(service.sizes)

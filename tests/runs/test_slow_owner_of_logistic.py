@@ -3,6 +3,7 @@
 import pytest
 
 from quorate.learning.methods.logistic import Logistic
+from quorate.orchestrator.engine.core import stragglers
 from quorate.schemas.causes import Stop
 from tests.support.four_sites import images, joint  # noqa: F401
 from tests.support.hospitals import Federation
@@ -34,7 +35,7 @@ def test_a_run_ends_sooner_only_beside_a_slow_site_and_if_it_converges_fast(
 ):
     left = iter(changes)
     monkeypatch.setattr(Logistic, "model_change", lambda *_: next(left))
-    monkeypatch.setattr(Logistic, "begins_with_moments", True)  # so that the first change has every site
+    monkeypatch.setattr(stragglers, "_needs_all_moments", lambda state: state.is_first_round)  # one change of all sites
     evaluate = {"every": 0, "final": False, "alone": False}
     rounds = {"grace_s": 2}  # the other sites take no time, so a proportional grace period would be none
     experiment = joint(method="logistic", evaluate=evaluate, rounds=rounds)
