@@ -9,7 +9,7 @@ from math import inf
 
 from quorate.orchestrator.engine.core.mode import NO_DEMAND, Demand
 from quorate.orchestrator.engine.core.round_rule import Progress, share
-from quorate.orchestrator.engine.core.short_tasks import is_too_slow
+from quorate.orchestrator.engine.core.short_tasks import too_slow
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.experiment.label_rules import exposed_labels
 from quorate.schemas.decisions import Closed
@@ -191,10 +191,8 @@ def progress(state: RunState, group: str = ALL) -> Progress:
     max_staleness = state.spec.max_staleness
     in_flight = [task for task in tasks if lags[task.base] <= max_staleness]
     offline = state.offline_sites()
-    slow = _known_to_be_slow(state)
-    behind = (
-        task for task in in_flight if lags[task.base] or is_too_slow(state, task) or not slow.isdisjoint(task.clients)
-    )
+    slow = _known_to_be_slow(state) | too_slow(state, in_flight, group)
+    behind = (task for task in in_flight if lags[task.base] or not slow.isdisjoint(task.clients))
     overdue = (task for task in behind if task.site not in offline)
     return Progress(
         accepted_at=tuple(sorted([update.at for update in accepted])),

@@ -6,6 +6,7 @@ speed train as in synchronous rounds, and so does an owner with a variant of its
 """
 
 from bisect import bisect_left
+from collections.abc import Iterable
 from itertools import accumulate
 
 from quorate.orchestrator.engine.core.facts import Timed
@@ -58,13 +59,16 @@ def _keeps_up(state: RunState, pace: Pace, usual_s: float) -> bool:
     return pace.whole_s <= usual_s + MARGIN * grace_s if pace.share < 1 else pace.usual_s <= usual_s + grace_s
 
 
-def is_too_slow(state: RunState, task: OpenTask) -> bool:
-    """Whether even a short task takes its owner so long that the others would nearly make another version meanwhile."""
-    pace = state.paces.get(task.clients[0])
-    if not (pace and task.portion and task.portion.share < 1):
-        return False
-    usual_s = _usual_s(state, task.group)
-    return pace.other_s + task.portion.share * pace.steps_s > usual_s + MARGIN * state.spec.grace_after(usual_s)
+def too_slow(state: RunState, tasks: Iterable[OpenTask], group: str) -> set[str]:
+    """Return the owners whose tasks, whole or short, take so long that the others could nearly make another version."""
+    usual_s = _usual_s(state, group)
+    latest_s = usual_s + MARGIN * state.spec.grace_after(usual_s)
+    slow = set()
+    for task in tasks:
+        pace = state.paces.get(task.clients[0])
+        if pace and task.portion and pace.other_s + task.portion.share * pace.steps_s > latest_s:
+            slow.add(task.clients[0])
+    return {client for client in slow if not _keeps_up(state, state.paces[client], usual_s)}
 
 
 def pace_after(state: RunState, timed: Timed) -> Pace | None:
