@@ -25,6 +25,8 @@ RUNS = {
     "logistic": {"method": "logistic"},
     "masked fedclip": {"method": NARROW, "secure_aggregation": True, "rounds": {"tolerance": 0.1, "min_updates": 3}},
 }
+TIMED = dict.fromkeys(("east", "north", "west"), 2.0)
+"""With such tasks, the run notices that south is offline before it reaches the versions that it keeps for south."""
 NAMES = [pytest.param(name, marks=[pytest.mark.slow] * ("masked" in name)) for name in RUNS]
 
 
@@ -47,9 +49,10 @@ def test_the_others_deliver_a_model_at_once_and_end_when_it_has_not_returned(nam
 
 @pytest.mark.parametrize("name", NAMES)
 def test_a_site_that_returns_in_time_trains_and_is_scored(name, sites):
+    sites.seconds = TIMED if name == "fixed versions" else {}
     outcome, seen = away(sites, IN_TIME_S, RUNS[name])
     report, delivered = outcome.report, events(seen, "delivered")[0]
-    assert delivered.at < 15 and delivered.version < report.version
+    assert delivered.at < sites.troubles[0].until and delivered.version < report.version
     assert report.ledger["south"].accepted + report.ledger["south"].late >= joint(**RUNS[name]).rounds.min_updates
     assert "south" in events(seen, "closed")[-1].facts["weights"]
     assert None not in report.accuracy.final.values()
@@ -124,6 +127,7 @@ def test_a_missed_renewal_or_a_lost_worker_makes_a_site_offline(age_s, is_suspec
 
 
 def test_a_site_that_has_its_updates_still_gets_versions_to_catch_up(sites):
+    sites.seconds = TIMED
     _, seen = away(sites, IN_TIME_S, {"rounds": {"versions": 12, "min_updates": 4}}, base=4)
     assert all("south" in closed.facts["weights"] for closed in events(seen, "closed")[-4:])
 

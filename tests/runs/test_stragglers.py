@@ -198,7 +198,7 @@ def test_a_site_that_joins_the_only_round_counts_in_it(images, tmp_path):
 @pytest.mark.slow
 def test_other_variants_leave_a_slow_site_its_versions(images, tmp_path):
     sites = Federation(tmp_path, images, seconds={"east": 1, "north": 1, "south": 25})
-    outcome = sites.run(joint(WAITING | {"versions": 12}, method="user_centric"))
+    outcome = sites.run(joint({"versions": 12, "min_updates": 9}, method="user_centric"))  # three for each stream
     assert sum("south" in e.facts["weights"] for e in events(outcome.events, "closed")) >= 3
 
 
