@@ -20,7 +20,7 @@ from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import ConfigError, LedgerError
 from quorate.schemas.experiment import SiteData
 from quorate.workers.execution.heartbeat import repeating
-from quorate.workers.governance.disk_check import reporting_disk
+from quorate.workers.governance.disk_reports import reporting_disk
 from quorate.workers.governance.last_start import LastStart
 from quorate.workers.governance.site_file import SITE_FILE, read_site_file
 from quorate.workers.governance.summary import policy_rules

@@ -15,8 +15,9 @@ from quorate.schemas.disk_faults import DiskFault, fault_in
 from quorate.schemas.errors import StoreError
 from quorate.schemas.waiting import Trouble
 from quorate.workers.execution.failures import task_failure
-from quorate.workers.governance import disk_check
-from quorate.workers.governance.disk_check import FAILED_START_S, VALID_S, disk_fault, reporting_disk
+from quorate.workers.governance import disk_check, disk_reports
+from quorate.workers.governance.disk_check import disk_fault
+from quorate.workers.governance.disk_reports import FAILED_START_S, VALID_S, reporting_disk
 from quorate.workers.governance.ledger import FILE
 
 
@@ -54,7 +55,7 @@ def test_each_fault_has_its_name_and_one_cure(tmp_path, monkeypatch, number, wor
 
 def test_a_site_that_cannot_start_leaves_the_cause_and_its_next_start_clears_it(tmp_path, monkeypatch):
     told = []
-    monkeypatch.setattr(disk_check, "report_disk", lambda *report: told.append(report))
+    monkeypatch.setattr(disk_reports, "report_disk", lambda *report: told.append(report))
     with pytest.raises(StoreError), reporting_disk("north", tmp_path), store_errors("the claim"):
         raise OSError(errno.ENOSPC, "No space left")
     assert told[-1] == ("north", DiskFault.FULL, FAILED_START_S)

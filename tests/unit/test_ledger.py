@@ -110,7 +110,7 @@ def test_a_site_that_cannot_record_its_answer_tells_only_the_cause(tmp_path, mon
 
     bench, told = Bench(tmp_path, site=site_in(tmp_path)), []
     task = bench.office.task("describe", "t")
-    monkeypatch.setattr("quorate.workers.governance.disk_check.report_disk", lambda _, fault, __: told.append(fault))
+    monkeypatch.setattr("quorate.workers.governance.disk_reports.report_disk", lambda _, fault, __: told.append(fault))
     monkeypatch.setattr("os.fsync", over_quota)
     bench.worker.handle(task.model_dump_json())
     assert told == ["quota used up"] and not bench.stream.read("toy", START, 0)

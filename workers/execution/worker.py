@@ -79,7 +79,6 @@ from quorate.workers.execution.site_capacity import check_capacity
 from quorate.workers.execution.site_result import is_delivery, keep_delivered, keep_early_result, keep_result
 from quorate.workers.execution.task_inputs import client_models, fetch_task
 from quorate.workers.execution.withdrawal import Withdrawal
-from quorate.workers.governance.disk_check import report_unrecorded
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.run_states import is_running
 from quorate.workers.governance.site_file import own_model_hint
@@ -203,6 +202,8 @@ class Worker:
             except LedgerError as e:
                 log.error("not reporting the result", error=str(e))
                 if self.site:
+                    from quorate.workers.governance.disk_reports import report_unrecorded  # noqa: PLC0415  it loads redis
+
                     report_unrecorded(self.site.name, e)
 
     def _only_informs(self, task: Task | TaskReference) -> bool:

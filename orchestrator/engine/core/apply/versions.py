@@ -193,8 +193,8 @@ def _open_round(state: RunState, version: int, group: str, at: float) -> None:
     kept = -1 - state.spec.kept_versions
     oldest = min(state.rounds[name].bases[kept:][0] for name in owners.groups_in_turn(state) or state.rounds)
     state.expired = {task_id: task for task_id, task in state.expired.items() if task.base >= oldest}
-    begun = (*state.tasks_that("train"), *state.accepted.values())
-    state.rounds[group] = groups.since(state.rounds[group], min([oldest, *(one.base for one in begun)]))
+    begun = [task.base for task in state.tasks_that("train")] + [update.base for update in state.accepted.values()]
+    state.rounds[group] = groups.since(state.rounds[group], min([oldest, *begun]))
     _forget_old(state)
 
 
