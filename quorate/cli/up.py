@@ -146,12 +146,12 @@ def up(
             move_store = move_store or runs_on_minio(FOLDER)
         if "public" in options or is_public(FOLDER):
             refuse_known_holes(FOLDER, moves=move_store)
+        if move_store and not _move_store(out, lock, stopped):  # first, because a public folder cannot use MinIO
+            return
         federation = Federation.prepare(FOLDER, sites, options) if has_keys else None
         if workers is None:
             with Status(out, "looking for GPUs"):
                 workers = _default_workers(federation)
-        if move_store and not _move_store(out, lock, stopped):
-            return
         stack = Stack(FOLDER, lock)
         cleanup.callback(stack.stop)
         cleanup.callback(out.print, "stopping")

@@ -74,14 +74,14 @@ def test_a_store_on_minio_is_refused_unless_it_moves(install: Install, tmp_path:
     refuse_known_holes(tmp_path, moves=True)
 
 
-def test_the_first_public_start_of_a_folder_moves_its_store(
+def test_a_folder_moves_its_store_before_it_becomes_public(
     install: Install, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     install("4.44")
     monkeypatch.chdir(tmp_path)
     moved: list[Path] = []
-    monkeypatch.setattr("quorate.cli.up.Federation.prepare", lambda *_: None)
     monkeypatch.setattr("quorate.cli.up.move_to_seaweedfs", lambda folder, *_: moved.append(folder))  # as if stopped
     (UP_FOLDER / "minio").mkdir(parents=True)
-    done = command("up", "--public", f"127.0.0.1:{free_port()}", "--workers", "0")
+    done = command("up", "--public", f"127.0.0.1:{free_port()}", "--listen", "127.0.0.1")
     assert (done.exception, moved) == (None, [UP_FOLDER])
+    assert not is_public(UP_FOLDER)
