@@ -34,6 +34,9 @@ STANDARDISED = {"model.standardise": True, "model.inner_blocks": True}
 CAPTION_STEPS = {"method.params.lr": 3e-4}
 """For a linear adapter on captions. A named learning rate also turns its SGD into AdamW."""
 
+VERSIONS, VERSIONS_PER_VARIANT = 20, 5
+"""A version updates one variant, so a run with many of them needs more. Otherwise some would never be trained."""
+
 TUNING_IMAGES = 512
 
 MASKS_FROM = 3
@@ -51,7 +54,7 @@ class Size:
 
 @dataclass(frozen=True)
 class Setup:
-    """What the best settings depend on. takes_stand_ins: as in `Method`."""
+    """What the best settings depend on. takes_stand_ins: as in `Method`. variants: as far as they are known."""
 
     method: Choice
     takes_stand_ins: bool
@@ -59,6 +62,7 @@ class Setup:
     objective: str
     size: Size
     has_sites: bool = False
+    variants: int = 1
 
     @property
     def profile(self) -> MethodProfile:
@@ -140,9 +144,10 @@ def _backbone(setup: Setup) -> dict[str, Any]:
 
 def _rounds(setup: Setup) -> dict[str, Any]:
     """A one-shot method needs one version. The second takes in late owners."""
-    rounds: dict[str, Any] = {"versions": 2 if setup.profile.is_one_shot else 20}
+    versions = max(VERSIONS, VERSIONS_PER_VARIANT * setup.variants)
+    rounds: dict[str, Any] = {"versions": 2 if setup.profile.is_one_shot else versions}
     if setup.takes_stand_ins:
-        rounds |= {"min_updates": 10, "keep_latest": True}
+        rounds |= {"min_updates": versions // 2, "keep_latest": True}
     grace = PROPORTIONAL_GRACE if setup.has_sites and setup.takes_stand_ins else {}
     return {f"rounds.{key}": value for key, value in rounds.items()} | grace
 

@@ -46,7 +46,9 @@ def fill_in(draft: Draft) -> Iterator[Change | Conflict | Note]:
     e = draft.experiment
     plain_form = e.method_profile.private_form_of
     method = Choice(name=plain_form) if plain_form and e.privacy else e.method  # either name gives the same run
-    setup = Setup(method, draft.method.takes_stand_ins, e.model.backbone, e.objective, _size(e), bool(e.sites))
+    size = _size(e)
+    variants = _variants(draft, size.owners)
+    setup = Setup(method, draft.method.takes_stand_ins, e.model.backbone, e.objective, size, bool(e.sites), variants)
     if e.secure_aggregation and draft.method.averages_models and not e.privacy:
         e = with_unset(e, {"secure_aggregation.running_sum": True})
         draft = replace(draft, experiment=e)
@@ -103,6 +105,14 @@ def _size(experiment: Experiment) -> Size:
         return Size(owners=_named_owners(experiment))
     parts = (owner.parts.without_val() if independent else owner.parts for owner in owners)
     return Size(sum(len(own.train) > 0 for own in parts), len(images), len(images.classes))
+
+
+def _variants(draft: Draft, owners: int) -> int:
+    """How many variants the method's parameters ask for; 1 if it finds their number itself."""
+    asked = getattr(draft.method.unwrapped.params, draft.experiment.method_profile.variants_param, None)
+    if asked == "each":
+        return owners
+    return min(asked, owners) if isinstance(asked, int) else 1
 
 
 def _named_owners(experiment: Experiment) -> int:

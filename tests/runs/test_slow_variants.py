@@ -8,6 +8,7 @@ from math import inf
 
 import pytest
 
+from quorate.api.functions import read
 from quorate.learning.inference.adapter_file import read_adapter
 from quorate.orchestrator.engine.core.round_rule import share
 from quorate.orchestrator.storage import run_folder
@@ -23,6 +24,7 @@ from tests.support.hospitals import REFUSES, Federation, Trouble, assert_sites_s
 from tests.support.planted_groups import CLIENTS, SYNC, TURNED, listed, planted
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.small_runs import SLOW, events
+from tests.support.stragglers import BACKBONE
 from tests.support.ticking import Crash, Work, ticking
 from tests.support.toys import COLOURS, paint
 
@@ -213,6 +215,14 @@ def test_the_stream_of_a_simulated_owner_that_has_left_holds_no_other(listed, tm
     counted = updates_in_variants(outcome)
     assert outcome.report.version == 30 and not counted[CLIENTS[0]]
     assert min(counted[client] for client in CLIENTS[1:]) >= 2
+
+
+def test_by_default_every_stream_is_trained_however_many_owners_there_are(tmp_path):
+    root = paint(tmp_path / "images", domains=("flat",), per_class=64) / "flat"
+    data = {"name": "folder", "params": {"root": str(root)}, "partition": {"name": "iid", "params": {"clients": 24}}}
+    document = {"data": data, "model": BACKBONE, "method": "user_centric", "evaluate": {"every": 0, "alone": False}}
+    counted = updates_in_variants(embedded.run(read(document, "r", {}), tmp_path))
+    assert len(counted) == 24 and min(counted.values()) >= 2
 
 
 @both
