@@ -140,8 +140,7 @@ def _version(stage: Stage, loop: HandLoop, *clients: str) -> None:
     before = loop.state.version
     for client in clients:
         stage.works(client)
-    while loop.state.version == before:
-        loop.step()
+    assert any(loop.step() and loop.state.version > before for _ in range(100)), "the round does not close"
 
 
 def test_what_an_earlier_attempt_uploaded_goes_with_the_commit() -> None:
@@ -167,7 +166,7 @@ def test_what_an_earlier_attempt_uploaded_goes_with_the_commit() -> None:
 
 
 def test_an_update_of_a_second_attempt_stays_until_it_has_counted_though_another_group_commits_first() -> None:
-    stage = Stage(right=("cem",), versions=2, quorum=3, floor=3)
+    stage = Stage(right=("ann", "bob"), versions=2, quorum=3, floor=3)  # it is the turn of cem's group to close
     loop = stage.loop("one")
     loop.step()
     loop.step()  # each group in its turn
