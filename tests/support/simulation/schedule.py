@@ -116,7 +116,7 @@ class Schedule:
         return step
 
     def _check_replay(self, lived):
-        """A new loop counts the silence of sites from its own start, so it decides the same only if that agrees."""
+        """A new loop counts the silence of sites and the pool anew, so it decides the same only if that agrees."""
         second = SimulatedLoop(self.world, Audit(self.scenario, self.world))
         second.follow(Replay())
         replayed = second.state
@@ -128,7 +128,9 @@ class Schedule:
         require(replayed.refusals() == lived.refusals(), "a replay has other refusals")
         require(replayed.offline_sites() == lived.offline_sites(), "a replay has other offline sites")
         self.audit.reached["states compared"] += 1
-        if all(lived.status(site).name == replayed.status(site).name for site in lived.rules.sites):
+        now = self.world.now()
+        sees_same_sites = all(lived.status(site).name == replayed.status(site).name for site in lived.rules.sites)
+        if sees_same_sites and (now < lived.pool_gone_at()) == (now < replayed.pool_gone_at()):
             turns = self._turn(replayed), self._turn(lived)
             require(turns[0] == turns[1], "a replay decides {}, and not {}".format(*turns))
             self.audit.reached["decisions compared"] += 1
