@@ -128,6 +128,14 @@ def test_the_others_leave_half_of_the_versions_until_a_very_slow_owner_has_its_v
     assert_south_has_its_own_model(outcome)
 
 
+@both
+def test_the_others_leave_two_versions_for_each_slow_owner_without_a_variant(ticking, method):
+    ticking.seconds = FAST | {"west": 5.0, "south": 12.0}
+    outcome = ticking.run(experiment(method, rounds={"versions": 12, "min_updates": 1, "quorum": 2, "grace_s": 0}))
+    assert [list(closed["weights"]) for closed in closings(outcome) if closed["group"] == ALL][-1] == ["south"]
+    assert outcome.report.accuracy.final["south"] >= 0.9
+
+
 def test_each_fast_stream_mixes_once_more_after_the_last_update_of_a_slow_owner(images, tmp_path):
     outcome = Federation(tmp_path, images, seconds=FAST | {"south": 40.0}).run(experiment("user_centric"))
     last = [owner for closed in closings(outcome)[-4:] for owner, _ in closed["updates"]]
@@ -169,6 +177,13 @@ def test_the_others_get_an_early_model_and_a_site_that_encodes_for_long_its_own(
     assert (hold.facts["cause"], hold.version) == (Stop.ON_HOLD, 10) and hold.at < 50
     assert {e.client for e in events(outcome.events, "evaluated") if e.version == 10} == set(OTHERS)
     assert outcome.report.version == 20
+    assert_south_has_its_own_model(outcome)
+
+
+def test_a_late_site_that_needs_one_update_also_gets_the_version_that_finds_its_stream(ticking):
+    ticking.seconds, ticking.troubles = dict(FAST), [Work("south", "encode", seconds=100)]
+    outcome = ticking.run(experiment("user_centric", model=SLOW_BACKBONE, rounds={"versions": 12, "min_updates": 1}))
+    assert updates_in_variants(outcome)["south"] == 1
     assert_south_has_its_own_model(outcome)
 
 

@@ -23,6 +23,7 @@ from quorate.orchestrator.engine.core.mode import Demand
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.schemas.causes import Cause
+from quorate.schemas.messages import ALL
 from quorate.schemas.rounds import contraction
 from quorate.schemas.run_records import OpenTask
 
@@ -128,8 +129,14 @@ def must_hold(state: RunState, now: float) -> bool:
 
 
 def reserved_versions(state: RunState) -> int:
-    """Return how many versions the run keeps for an absent owner: `min_updates` of them, but at most half of all."""
-    return min(state.spec.min_updates, state.spec.versions // 2)
+    """Return how many versions the run keeps for an absent owner: `min_updates` of them, but at most half of all.
+
+    A single one would not do where its first update only finds its variant.
+    """
+    updates = state.spec.min_updates
+    if updates == 1 and variants.has_variants(state) and ALL in state.rounds:
+        updates = 2
+    return min(updates, state.spec.versions // 2)
 
 
 def is_down_to_reserve(state: RunState) -> bool:

@@ -33,7 +33,7 @@ def _unjoined(state):
 
 
 def _is_synchronous(state):
-    return state.spec.quorum >= min(state.spec.in_flight, _owners(state))
+    return state.spec.refill == "at_close" and state.spec.quorum >= min(state.spec.in_flight, _owners(state))
 
 
 def _masks_need_more(state, scenario):
@@ -49,11 +49,13 @@ def _masks_need_more(state, scenario):
 def _is_at_the_end(state, audit):
     """Whether the model may have converged, or the owners that lack updates need all versions that are left.
 
-    Each other variant then keeps one version, in which it can learn from them.
+    Each other variant then keeps one version, in which it can learn from them. An owner without a variant needs two.
     """
     wanted = state.spec.min_updates
     left = state.versions_left - len(state.closing)
     if not left or (state.spec.tolerance and state.version >= state.first_version + 2):
+        return True
+    if wanted and len(state.rounds) > 1 and left <= 2 * len(state.roster.members.get(ALL, ())):
         return True
     fewest = [min(audit.in_variant[client] for client in clients) for clients in state.roster.members.values()]
     lacking = [max(0, wanted - updates) for updates in fewest]

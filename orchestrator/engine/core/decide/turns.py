@@ -56,7 +56,17 @@ def _at_own_pace(state: RunState, groups: list[str], now: float) -> Turns:
     left = state.versions_left - len(state.closing)
     needs |= {group: max(0, needs.get(group, 0) - 1) for group in state.closing}
     kept = {need: _kept_for_others(state, needs, need, now) for need in {0, *needs.values()}}
-    return Turns(groups, [group for group in groups if left > kept[needs.get(group, 0)]])
+    closing = [group for group in groups if left > kept[needs.get(group, 0)]]
+    if needs.get(ALL) and left <= _kept_for_newcomers(state):
+        closing = [group for group in closing if group == ALL]
+    return Turns(groups, closing)
+
+
+def _kept_for_newcomers(state: RunState) -> int:
+    """Each live owner without a variant may need a version that finds it one, and another that trains it."""
+    newcomers = (client for client in owners.live_clients(state) if state.group_of(client) == ALL)
+    unheard = sum(merged < 1 for merged in variants.merged_updates(state, newcomers).values())
+    return min(2 * unheard, state.spec.versions // 2)
 
 
 def _kept_for_others(state: RunState, needs: dict[str, int], own: int, now: float) -> int:
