@@ -96,6 +96,11 @@ def test_longer_schedules_keep_the_rules(seeds, sweep):
     situations_in(sweep(seeds))
 
 
+@pytest.mark.parametrize("seed", [3691, 4924])
+def test_a_resumed_run_keeps_the_answer_to_an_expired_task_until_its_variant_is_refined(seed):
+    assert "refinements side by side" in Schedule(seed).run()
+
+
 def test_a_seed_always_gives_the_same_schedule():
     first = Schedule(7)
     second = Schedule(7)

@@ -69,9 +69,9 @@ def _load_sites(state: RunState, commit: Commit) -> None:
 def _load_tasks(state: RunState, commit: Commit) -> None:
     state.seq = commit.seq
     state.open.update({task.task_id: task for task in commit.open})
-    for held in commit.held:
-        records.hold(state, held)
     state.expired = {task.task_id: task for task in commit.expired}
+    for held in commit.held:  # when it is due depends on its task
+        records.hold(state, held)
     state.finished = dict(commit.finished)
 
 
