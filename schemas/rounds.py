@@ -86,7 +86,8 @@ class Rounds(Frozen):
     needs `secure_aggregation.running_sum` for it.
     grace_factor: extends the grace period by so many times the time that the quorum took, so that it suits short and
     long tasks. The deadline does not cut it short. An owner that has already missed a round gets only `grace_s`;
-    if each owner adds all the noise, that also holds for its next task.
+    if each owner adds all the noise, that also holds for its next task. With `short_tasks`, a slow owner also gets only
+    `grace_s` if its task is expected to end in the second half of the grace period, or later.
     restart: for `fedclip` and `lora`. The ready sites train an early model without a slow one, and the training starts
     anew when that site is ready. The versions then count from there. If false, `lora` waits for a site that is still
     encoding, and `fedclip` continues with that site later. It is on if the run can spare a
