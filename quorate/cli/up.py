@@ -146,8 +146,10 @@ def up(
             move_store = move_store or runs_on_minio(FOLDER)
         if "public" in options or is_public(FOLDER):
             refuse_known_holes(FOLDER, moves=move_store)
-        if move_store and not _move_store(out, lock, stopped):  # first, because a public folder cannot use MinIO
-            return
+        if move_store:  # before the folder becomes public, because it then cannot use MinIO
+            Federation.checked(FOLDER, options)
+            if not _move_store(out, lock, stopped):
+                return
         federation = Federation.prepare(FOLDER, sites, options) if has_keys else None
         if workers is None:
             with Status(out, "looking for GPUs"):

@@ -29,22 +29,24 @@ class Federation:
     warning: str = ""
 
     @classmethod
-    def prepare(cls, folder: Path, sites: Sequence[str], options: dict[str, str]) -> "Federation":
-        """Make what is missing: keys, certificate, and a file for each new site. Raises ConfigError.
-
-        options: fields of SiteAccess. They are remembered once they have passed their checks.
-        """
-        earlier, keys = site_access(folder), KeyFolder(folder)
+    def checked(cls, folder: Path, options: dict[str, str]) -> "Federation":
+        """Check the options, which are fields of SiteAccess, without remembering them. Raises ConfigError."""
+        earlier = site_access(folder)
         access, gateway, warning = replace(earlier, **options), None, ""  # type: ignore[arg-type]
         if access.public:
             gateway, warning = _gateway(folder, access, earlier)
             gateway.prepare()
         elif needless := sorted(options.keys() & {"listen", "certificate", "key"}):
             raise ConfigError(f"--{needless[0]} needs --public HOST[:PORT]")
-        keys.init()
-        federation = cls(keys, access, gateway, warning)
+        return cls(KeyFolder(folder), access, gateway, warning)
+
+    @classmethod
+    def prepare(cls, folder: Path, sites: Sequence[str], options: dict[str, str]) -> "Federation":
+        """Make what is missing: keys, certificate, and a file for each new site. Remembers the checked options."""
+        federation = cls.checked(folder, options)
+        federation.keys.init()
         federation._add(sites)
-        access.save(folder)
+        federation.access.save(folder)
         return federation
 
     def loop_settings(self) -> dict[str, str]:

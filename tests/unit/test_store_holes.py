@@ -81,7 +81,10 @@ def test_a_folder_moves_its_store_before_it_becomes_public(
     monkeypatch.chdir(tmp_path)
     moved: list[Path] = []
     monkeypatch.setattr("quorate.cli.up.move_to_seaweedfs", lambda folder, *_: moved.append(folder))  # as if stopped
+    monkeypatch.setattr("quorate.infra.sites.gateway.haproxy", lambda: Path("haproxy"))
     (UP_FOLDER / "minio").mkdir(parents=True)
+    mistyped = command("up", "--public", "127.0.0.1:port", "--listen", "127.0.0.1")
+    assert isinstance(mistyped.exception, ConfigError) and not moved
     done = command("up", "--public", f"127.0.0.1:{free_port()}", "--listen", "127.0.0.1")
     assert (done.exception, moved) == (None, [UP_FOLDER])
     assert not is_public(UP_FOLDER)
