@@ -43,14 +43,19 @@ def test_a_hung_gpu_loses_its_task_and_its_pausing_worker_ends_at_sigterm(stage:
     ends_at_sigterm(hung)
 
 
-def test_a_worker_that_waits_for_a_hung_gpu_ends_at_sigterm_and_gives_its_task_back(stage: Field, tmp_path) -> None:
+@pytest.mark.parametrize("until", ["second-signal", "watchdog"])
+def test_a_stopped_worker_gives_back_the_task_of_a_hung_gpu(stage: Field, tmp_path, until: str) -> None:
     (tmp_path / "hang").touch()
-    hung, loop = worker(stage, HANG=str(tmp_path / "hang")), stage.run("stopped", **RUN)
+    patience = {"PATIENCE": "5"} if until == "watchdog" else {}
+    hung, loop = worker(stage, HANG=str(tmp_path / "hang"), **patience), stage.run(until, **RUN)
     eventually((tmp_path / "hang.begun").exists, "it hangs")
+    if until == "second-signal":
+        hung.child.process.terminate()
+        eventually(lambda: "finishing its task" in hung.text, "it has got the first one")
     ends_at_sigterm(hung)
     worker(stage)
     loop.leaves()
-    assert {share.lost for share in stage.outcome("stopped").report.ledger.values()} == {0}
+    assert {share.lost for share in stage.outcome(until).report.ledger.values()} == {0}
 
 
 def test_each_gpu_keeps_one_process_when_one_fails_its_test_and_another_hangs(stage: Field, tmp_path) -> None:

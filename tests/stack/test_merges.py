@@ -7,7 +7,7 @@ import pytest
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome
-from tests.stack.field import Field, resolved, stage
+from tests.stack.field import SYNC, Field, resolved, stage
 from tests.support import embedded
 
 __all__ = ["stage"]
@@ -95,7 +95,8 @@ def test_two_adapters_are_merged_side_by_side_whoever_dies_meanwhile(stage: Fiel
     params = {"orders": str(orders.folder), "adapters": adapters, "steps": 5, "teach_batch": 16}
     method = {"name": "tests.stack.plugins:Distilling", "params": params}
     with orders.tell("wait", "merge-gates", 0) as gates, orders.tell("wait", "merge-heads", 0) as heads:
-        changes = {**asked(stage, "both"), "method": method}
+        rounds = SYNC | {"quorum": 3, "floor": 2, "grace_s": 600}  # synchronous variants would close in turn
+        changes = {**asked(stage, "both"), "method": method, "rounds": rounds}
         orchestrator = stage.run("both", versions=2, **changes)
         at_once = [orders.trains(merge, 0) for merge in ("merge-gates", "merge-heads")]
         gates.unlink()
