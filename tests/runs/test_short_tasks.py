@@ -204,10 +204,12 @@ def test_no_round_takes_nearly_twice_as_long_for_a_short_task(images, tmp_path, 
     assert {(update.share, bool(update.lag)) for update in later} == {(SHORTEST_SHARE, is_late)}
 
 
-@pytest.mark.parametrize(("other_s", "too_slow"), [(18, set()), (100, {"slow"})])
-def test_no_round_waits_for_a_slow_line_that_is_known_to_miss_it(other_s, too_slow):
+@pytest.mark.parametrize(
+    ("other_s", "earlier_s", "too_slow"), [(18, 19, set()), (100, 101, {"slow"}), (100, None, set()), (100, 10, set())]
+)
+def test_no_round_waits_for_a_slow_line_that_is_known_to_miss_it(other_s, earlier_s, too_slow):
     usual = Pace(steps_s=9, other_s=1)
-    state = state_with(a=usual, b=usual, slow=Pace(steps_s=1, other_s=other_s))
+    state = state_with(a=usual, b=usual, slow=Pace(steps_s=1, other_s=other_s, earlier_s=earlier_s))
     tasks = [task_for(state, client) for client in ("a", "slow")]
     assert [task.portion.share for task in tasks] == [1, 1]
     assert short_tasks.too_slow(state, tasks, tasks[0].group) == too_slow

@@ -66,9 +66,11 @@ def too_slow(state: RunState, tasks: Iterable[OpenTask], group: str) -> set[str]
     slow = set()
     for task in tasks:
         pace = state.paces.get(task.clients[0])
-        if pace and task.portion and pace.other_s + task.portion.share * pace.steps_s > latest_s:
+        if not (pace and task.portion) or (task.portion.share == 1 and pace.earlier_s is None):
+            continue  # one whole task may have been slow by chance
+        if pace.other_s + task.portion.share * pace.steps_s > latest_s and not _keeps_up(state, pace, usual_s):
             slow.add(task.clients[0])
-    return {client for client in slow if not _keeps_up(state, state.paces[client], usual_s)}
+    return slow
 
 
 def pace_after(state: RunState, timed: Timed) -> Pace | None:
