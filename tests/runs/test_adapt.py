@@ -52,7 +52,7 @@ def folder(tmp_path_factory):
 
 
 def trained(name, **changes):
-    backbone = {"name": "open_clip", "params": {"weights": str(Path("vit").absolute())}}
+    backbone = {"name": "open_clip", "params": {"weights": str(Path("vit").absolute()), "precision": "fp32"}}
     asked = {
         "data": {"params": {"root": "images"}, "partition": "by_domain"},
         "model": {"backbone": backbone, "inner_blocks": True},

@@ -76,7 +76,7 @@ def test_every_reader_has_the_pixels_of_open_clip(fit):
 
 def test_predict_the_script_and_onnx_see_the_whole_image_and_no_tag_is_stored(monkeypatch):
     save_clip("clip")
-    result = run({"backbone": {"name": "open_clip", "params": {"weights": "clip"}}, "fit": "pad"})
+    result = run({"backbone": {"name": "open_clip", "params": {"weights": "clip", "precision": "fp32"}}, "fit": "pad"})
     expected = np.asarray(result.predict_proba(FILES))
     assert abs(expected[0] - expected[1]).max() > 0.02
     result.export("padded", onnx=True)

@@ -74,7 +74,8 @@ def briefly(mini, monkeypatch):
     monkeypatch.setattr(MixCounts, "bears", lambda *_: True)
 
     def one_round(method, share, *, inner_blocks=False):
-        backbone = {"name": "open_clip", "params": {"model": "mini", "weights": mini, "quick_gelu": False}}
+        params = {"model": "mini", "weights": mini, "quick_gelu": False, "precision": "fp32"}  # as in an export
+        backbone = {"name": "open_clip", "params": params}
         model = {"backbone": backbone, "inner_blocks": inner_blocks, "zero_shot_for_visitors": share}
         data = {"params": {"root": "images"}, "partition": "by_domain", "hold_out": ["striped"]}
         rounds = ONE_ROUND | ({"versions": 0} if method == "zero_shot" else {})

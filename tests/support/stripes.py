@@ -29,7 +29,8 @@ def folder(tmp_path_factory):
 
 
 def model(inner_blocks=True, weights="vit"):
-    backbone = {"name": "open_clip", "params": {"weights": str(Path(weights).absolute())}}
+    """In fp32, as exports are. By default, some processors would take bf16."""
+    backbone = {"name": "open_clip", "params": {"weights": str(Path(weights).absolute()), "precision": "fp32"}}
     return {"backbone": backbone, "inner_blocks": inner_blocks}
 
 
