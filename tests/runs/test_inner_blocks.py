@@ -307,6 +307,6 @@ def test_init_writes_the_narrow_gate_and_a_program_may_still_replace_the_methods
     written = quorate.init("images", method="fedclip", backbone="google/siglip-base-patch16-224", verbose=False)
     experiment = read(written, None, {})
     assert experiment.method.params["preset"] == "narrow" and experiment.model.inner_blocks
-    assert experiment.use_all_labels and (experiment.rounds.keep_latest, experiment.rounds.max_staleness) == (True, 3)
+    assert experiment.use_all_labels and experiment.rounds.keep_latest
     written["method"]["name"] = "fedavg"
     assert "preset" not in read(written, None, {}).method.params

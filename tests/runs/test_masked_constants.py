@@ -32,6 +32,7 @@ from tests.support.toys import COLOURS, paint
 NARROW = {"name": "fedclip", "params": {"preset": "narrow", "epochs": 3}}
 """A single step of Adam is only a pattern of signs, which can repeat by chance. The preset itself takes ten."""
 METHODS = {name: {"name": name, "params": PARAMS.get(name, {})} for name in FOR_CLASSES}
+METHODS["fedclip"]["params"] = {"epochs": 3}  # as a masked run at small sites has it
 OWNERS = ("a", "b", "c", "dies", "late", "slow")
 WIDE = f"{__name__}:WideToy"
 READY = {"east", "north", "west"}

@@ -38,8 +38,9 @@ def folder(images: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pat
 
 @pytest.mark.parametrize("changes", [MODES["k of n"], MODES["groups"], REMEMBERS], ids=["k of n", "groups", "ca2fl"])
 def test_it_ends_like_a_longer_run(changes: dict[str, Any], images: Path, tmp_path: Path) -> None:
-    whole = small(images, **changes)
-    fewer = small(images, **{**changes, "rounds": {**changes["rounds"], "versions": 3}})
+    rounds = changes["rounds"] | {"min_updates": 0}  # or the shorter run would wait for slow owners at its end
+    whole = small(images, **changes | {"rounds": rounds})
+    fewer = small(images, **changes | {"rounds": rounds | {"versions": 3}})
     assert run(fewer, tmp_path / "r").report.version == 3
     assert facts(run(whole, tmp_path / "r")) == facts(run(whole, tmp_path / "whole"))
 

@@ -38,7 +38,7 @@ TWO_OF_FOUR |= {"min_updates": 0, "keep_latest": False}  # so that rounds close 
 FLAKY = {**SLOW, "dropout": 0.2}
 MODES = {
     "synchronous": {"rounds": SYNC},
-    "k of n": {"rounds": TWO_OF_FOUR, "simulate": FLAKY},
+    "k of n": {"rounds": {**TWO_OF_FOUR, "max_staleness": 2}, "simulate": FLAKY},
     "buffered": {"rounds": {**TWO_OF_FOUR, "refill": "at_arrival", "max_staleness": 5}, "simulate": FLAKY},
 }
 TWICE = {"epsilon": 4, "unit": "client", "participations": 2}
@@ -128,7 +128,7 @@ def test_a_sum_that_the_key_holder_refuses_costs_one_version_and_is_reported(ima
 
 def test_a_run_goes_on_with_a_key_holder_that_has_lost_its_key(images, tmp_path):
     made = small(images, secure_aggregation=True, **MODES["buffered"])
-    assert stopped(made, tmp_path, 1)[1].held  # updates for the old key are on their way
+    assert stopped(made, tmp_path, 2)[1].held  # updates for the old key are on their way
     shutil.rmtree(tmp_path / "key-holder")
     outcome = run(made, tmp_path)
     assert (outcome.report.status, outcome.report.version) == ("finished", 6)
