@@ -191,9 +191,7 @@ def progress(state: RunState, group: str = ALL) -> Progress:
     max_staleness = state.spec.max_staleness
     in_flight = [task for task in tasks if lags[task.base] <= max_staleness]
     offline = state.offline_sites()
-    slow = _known_to_be_slow(state) | too_slow(state, in_flight, group)
-    behind = (task for task in in_flight if lags[task.base] or not slow.isdisjoint(task.clients))
-    overdue = (task for task in behind if task.site not in offline)
+    overdue = _overdue(state, in_flight, group) if state.spec.grace_factor else []
     return Progress(
         accepted_at=tuple(sorted([update.at for update in accepted])),
         asked=current.asked,
@@ -202,9 +200,15 @@ def progress(state: RunState, group: str = ALL) -> Progress:
         next_expiry=state.open.next_due(),
         clients_needed=_clients_needed(state, group, {update.client for update in accepted}),
         offline=sum(len(task.clients) for task in tasks if task.site in offline) if offline else 0,
-        overdue=sum(len(task.clients) for task in overdue) if state.spec.grace_factor else 0,
+        overdue=sum(len(task.clients) for task in overdue if task.site not in offline),
         fresh_at=min((update.at for update in accepted if update.base == current.base), default=inf),
     )
+
+
+def _overdue(state: RunState, tasks: list[OpenTask], group: str) -> list[OpenTask]:
+    """The tasks that have missed a round, or whose owners are known to miss the grace period."""
+    slow = _known_to_be_slow(state) | too_slow(state, tasks, group)
+    return [task for task in tasks if state.lag(task) or not slow.isdisjoint(task.clients)]
 
 
 def _known_to_be_slow(state: RunState) -> set[str]:
