@@ -54,7 +54,7 @@ def model(tmp_path_factory):
             pixels = 100 + strengths[2::-1] + strengths[3] * (np.arange(32) // 4 % 2)[:, None, None]
             Image.fromarray((pixels + random.normal(0, 8, (32, 32, 3))).clip(0, 255).astype(np.uint8)).save(file)
         table("new.csv", CELLS[NEW], FILES[NEW])
-        backbone = {"name": "open_clip", "params": {"weights": str(folder / "vit")}}
+        backbone = {"name": "open_clip", "params": {"weights": str(folder / "vit"), "precision": "fp32"}}
         experiment = {
             "name": "findings",
             "objective": "multi_label",

@@ -81,7 +81,7 @@ def mini(folder: Path) -> dict[str, object]:
         torch.manual_seed(1)
         torch.save(open_clip.create_model("exported-mini").state_dict(), folder / "mini.pt")
     params = {"model": "exported-mini", "weights": str(folder / "mini.pt"), "quick_gelu": False}
-    return {"name": "open_clip", "params": params}
+    return {"name": "open_clip", "params": params | {"precision": "fp32"}}  # as in an export
 
 
 def ran(folder: Path, name: str, method: dict[str, object], backbone: dict[str, object]) -> Path:

@@ -74,7 +74,8 @@ def test_of_several_groups_the_one_for_visitors_is_taken_unless_another_is_named
     asked = experiment(images, rounds=rounds, method=method).model_copy(update={"data": in_pairs(images)})
     outcome = embedded.run(asked, tmp_path)
     read = read_adapter(run_folder.save(outcome, asked, tmp_path / "runs") / "adapter.safetensors")
-    for group in (None, "all", "cohort-0", "cohort-1", "visitors"):
+    first, second = sorted(set(outcome.commit.assignment.values()))
+    for group in (None, "all", first, second, "visitors"):
         chosen = of_group(read, group)
         assert chosen.facts.group == (group or "visitors")
         expected = outcome.tensors[group or "visitors"]
