@@ -9,7 +9,7 @@ services:
       context: .
       dockerfile: infra/deploy/Dockerfile
       args:
-        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.11-slim-bookworm}
+        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.14-slim-bookworm}
         TORCH_BUILD: ${GPU_TORCH_BUILD:-cuda}
         TORCH_REQUIREMENTS: ${TORCH_REQUIREMENTS:-}
     environment:

@@ -183,7 +183,7 @@ services:
       context: .
       dockerfile: infra/deploy/Dockerfile
       args:
-        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.11-slim-bookworm}
+        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.14-slim-bookworm}
         TORCH_BUILD: ${TORCH_BUILD:-auto}
         TORCH_REQUIREMENTS: ${TORCH_REQUIREMENTS:-}
     command: ["true"]

@@ -6,7 +6,6 @@ So an interrupted measurement can go on, and the page shows the old results unti
 import json
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 from benchmarks.machine import Where
 from quorate.schemas.base import Frozen
@@ -18,17 +17,14 @@ class Kept(Frozen):
     where: Where
 
 
-Found = TypeVar("Found", bound=Kept)
-
-
-def read(path: Path, model: type[Found]) -> list[Found]:
+def read[Found: Kept](path: Path, model: type[Found]) -> list[Found]:
     """All results in a file, the newest last."""
     return (
         [model.model_validate(each) for each in json.loads(path.read_text(encoding="utf-8"))] if path.exists() else []
     )
 
 
-def begun(path: Path, model: type[Found], where: Where) -> Found:
+def begun[Found: Kept](path: Path, model: type[Found], where: Where) -> Found:
     """The results of this state of the code so far."""
     return next((f for f in read(path, model) if f.where.commit == where.commit), model(where=where))
 
@@ -43,6 +39,6 @@ def keep(path: Path, found: Kept) -> None:
     whole.replace(path)
 
 
-def newest(path: Path, model: type[Found], complete: Callable[[Found], bool]) -> Found | None:
+def newest[Found: Kept](path: Path, model: type[Found], complete: Callable[[Found], bool]) -> Found | None:
     """The newest complete results."""
     return next((f for f in reversed(read(path, model)) if complete(f)), None)

@@ -7,12 +7,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from math import ceil
-from typing import TypeVar
 
 from quorate.schemas.activity import Activity, Work
 from quorate.schemas.withdrawals import Withdrawn
-
-T = TypeVar("T")
 
 
 @dataclass
@@ -78,7 +75,7 @@ def meanwhile(work: Work) -> Iterator[None]:
         _LATEST.report = before
 
 
-def counting(work: Work, items: Iterable[T], total: int) -> Iterator[T]:
+def counting[T](work: Work, items: Iterable[T], total: int) -> Iterator[T]:
     """The items, with a report before each. After the last, the work before them goes on, without a count."""
     before = _LATEST.report
     for done, item in enumerate(items):

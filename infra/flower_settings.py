@@ -27,7 +27,7 @@ def variables() -> dict[str, Any]:
         convert = strtobool if option.type is bool else option.type
         try:
             values = [option.type(convert(part)) for part in (text.split(",") if option.multiple else [text])]
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             wanted = {bool: "true or false", int: "a whole number", float: "a number"}.get(option.type, "nothing")
             raise SettingsError(f"{variable} cannot be {text!r}", hint=f"set it to {wanted}") from None
         found[name.replace("-", "_")] = values if option.multiple else values[0]

@@ -220,7 +220,8 @@ class Settings(BaseSettings):
     def __init__(self, **values: Any) -> None:
         """Also reads the files of settings, and notes which keys of the S3 can be read again, as a pipe cannot."""
         from_files = {name: text for name in type(self).model_fields if (text := _from_file(name)) is not None}
-        super().__init__(**(from_files | values))
+        given: dict[str, Any] = from_files | values
+        super().__init__(**given)
         names = {*_KEY_PARTS, "s3_credentials"} - values.keys()
         self._key_files = frozenset(name for name in names if is_file(Path(_file_of(name))))
 

@@ -6,12 +6,9 @@ from collections.abc import Callable, Mapping
 from math import inf
 from operator import itemgetter
 from types import MappingProxyType
-from typing import Generic, TypeVar
-
-V = TypeVar("V")
 
 
-class TimerQueue(UserDict[str, V], Generic[V]):
+class TimerQueue[V](UserDict[str, V]):
     """Values by name, each with a moment at which it is due. moment: computes it, once, when a value is put in."""
 
     def __init__(self, moment: Callable[[V], float], values: Mapping[str, V] = MappingProxyType({})) -> None:

@@ -410,7 +410,7 @@ def _clean(commits: Commits, runtime: Runtime) -> None:
     """
     try:
         with_retries(lambda: sweep(commits, commits.last()), SWEEP_S)
-    except (BlobCorrupt, BlobMissing):  # of something that the run itself needs
+    except BlobCorrupt, BlobMissing:  # of something that the run itself needs
         raise
     except BlobError as e:
         log.error("objects of a run that has ended were not deleted", run=commits.run, error=e.message)

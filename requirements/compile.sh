@@ -9,7 +9,7 @@
 # It leaves torch-cuda12.txt alone, because no later torch has that build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-opt=(--universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-emit-find-links --no-annotate --no-header --quiet)
+opt=(--universal --python-version 3.14 --generate-hashes --no-emit-index-url --no-emit-find-links --no-annotate --no-header --quiet)
 all=$(mktemp -d)
 trap 'rm -rf "$all"' EXIT
 cat requirements/{base,torch,dev}.txt >"$all/all.txt" # uv holds to what the output names already

@@ -12,8 +12,8 @@ from pathlib import Path
 HERE = Path(__file__).parent
 EXTRAS = ("dicom", "heic", "transformers")
 TOO_LARGE = ("torch", "torchvision", "open-clip-torch")  # the last one would bring the others
-HEAD = "# The lowest allowed versions, for Python 3.11, where they are not the pins. Made by requirements/compile.sh.\n"
-OPTIONS = "--universal --python-version 3.11 --generate-hashes --no-annotate --no-header --quiet"
+HEAD = "# The lowest allowed versions, for Python 3.14, where they are not the pins. Made by requirements/compile.sh.\n"
+OPTIONS = "--universal --python-version 3.14 --only-binary :all: --generate-hashes --no-annotate --no-header --quiet"
 
 
 def lower_bounds() -> dict[str, str]:

@@ -8,7 +8,7 @@
 # Variables: VENV, UV and ANY_PYTHON as in the Makefile, and ASKED, the Python that make's command line names.
 # A venv remembers ANY_PYTHON. A conda environment is never cleared, nor is a venv elsewhere with the user's own packages.
 
-NAMES="python3 python3.11 python3.12 python3.13 python3.14 python"
+NAMES="python3 python3.14 python"
 GET_PYTHON="install Python 3.14 (uv python install 3.14, brew install python@3.14, or from python.org) \
 and run make again, or name one with make PYTHON=/path/to/python"
 
@@ -21,8 +21,8 @@ def before(version, oldest):
 
 cure = os.environ["GET_PYTHON"]
 macos, (libc, libc_version) = platform.mac_ver()[0], platform.libc_ver()
-if not (3, 11) <= sys.version_info[:2] <= (3, 14):
-    sys.exit("it is Python %d.%d, and the pinned libraries need 3.11 to 3.14; " % sys.version_info[:2] + cure)
+if sys.version_info[:2] != (3, 14):  # dm-tree and onnxruntime have no wheels for 3.15
+    sys.exit("it is Python %d.%d, and the pinned libraries need 3.14; " % sys.version_info[:2] + cure)
 if sysconfig.get_config_var("Py_GIL_DISABLED"):
     sys.exit("it is free-threaded, and some pinned libraries have no wheels for that; " + cure)
 if macos and platform.machine() != "arm64":
@@ -55,7 +55,7 @@ problem() { # print why it cannot make the venv, if it cannot
 candidates() {
   printf '%s\n' $NAMES
   # uv's own Pythons need not be on the PATH.
-  [ -z "$UV" ] || $UV python find --system --no-project --no-python-downloads '>=3.11,<3.15' 2>/dev/null
+  [ -z "$UV" ] || $UV python find --system --no-project --no-python-downloads 3.14 2>/dev/null
 }
 
 is_usable() { [ -z "$(problem "$1")" ]; }

@@ -5,7 +5,7 @@ names, so it needs neither torch nor the method's code.
 """
 
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.migrations import experiments
@@ -13,16 +13,14 @@ from quorate.schemas.migrations import experiments
 SOLVER = "solver."
 """How the names of those tensors of a model begin that only serve its training. A profile may name further ones."""
 
-T = TypeVar("T")
 
-
-def for_predicting(method: str, tensors: Mapping[str, T]) -> dict[str, T]:
+def for_predicting[T](method: str, tensors: Mapping[str, T]) -> dict[str, T]:
     """Return the tensors without those that only serve the training. A name may begin with `<group>/`."""
     prefixes = (SOLVER, *profile_of(method).training_only)
     return {name: t for name, t in tensors.items() if not name.rpartition("/")[2].startswith(prefixes)}
 
 
-def as_result(experiment: Mapping[str, Any], tensors: Mapping[str, T]) -> dict[str, T]:
+def as_result[T](experiment: Mapping[str, Any], tensors: Mapping[str, T]) -> dict[str, T]:
     """Return what a run with this stored experiment leaves of a model.
 
     A migrated run leaves all of it, because its folder, its report and its sites know the model by that hash.

@@ -8,7 +8,7 @@ tests/runs/test_disclosure.py fails if a message has a field or a metric that is
 from collections.abc import Callable, Iterable, Mapping, Set
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import BaseModel
 
@@ -18,8 +18,6 @@ from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.privacy import keeps_scores
 from quorate.schemas.scores.retrieval import LONG_CAPTIONS
 from quorate.schemas.zero_shot_share import ACCURACIES
-
-Model = TypeVar("Model", bound=BaseModel)
 
 Listed = Set[tuple[str, str]]
 """Fields, each with the name of its class, and keys, each with the name of its dictionary."""
@@ -563,7 +561,7 @@ def _has_outside_method(experiment: ExperimentJson) -> bool:
     return ":" in name and not name.startswith("quorate.")
 
 
-def listed_part(model: Model, allowed: Listed) -> Model:
+def listed_part[Model: BaseModel](model: Model, allowed: Listed) -> Model:
     """The model with only the allowed fields and keys, at any depth.
 
     Other fields get their defaults. One without a default is missing, so the receiver refuses the message.

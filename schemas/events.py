@@ -5,7 +5,7 @@ Facts have defaults, because a stored journal may lack some. Unknown facts and e
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import Any, Literal, Self, TypeVar
+from typing import Any, Literal, Self
 
 from pydantic import ValidationError
 
@@ -460,8 +460,6 @@ TYPES: dict[str, type[Facts]] = {
 }
 """By the name of the event."""
 
-F = TypeVar("F", bound=Facts)
-
 
 def facts_of(event: Event) -> Facts:
     """The facts of an event as their type. Raises ConfigError if they do not fit it."""
@@ -472,14 +470,14 @@ def facts_of(event: Event) -> Facts:
         raise ConfigError(message, hint="quorate audit checks the run") from None
 
 
-def of_type(events: Iterable[Event], kind: type[F]) -> Iterator[tuple[Event, F]]:
+def of_type[F: Facts](events: Iterable[Event], kind: type[F]) -> Iterator[tuple[Event, F]]:
     """The events of one type, each with its facts."""
     for event in events:
         if issubclass(TYPES.get(event.event, Facts), kind) and isinstance(facts := facts_of(event), kind):
             yield event, facts
 
 
-def first(events: Iterable[Event], kind: type[F]) -> F:
+def first[F: Facts](events: Iterable[Event], kind: type[F]) -> F:
     """The facts of the first event of a type, or else their defaults."""
     return next((facts for _, facts in of_type(events, kind)), None) or kind()
 

@@ -8,7 +8,7 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Annotated, Any, Literal, Self, TypeVar
+from typing import Annotated, Any, Literal, Self
 
 from pydantic import (
     BeforeValidator,
@@ -42,7 +42,6 @@ from quorate.schemas.splits import EarlierRun, SplitRecord
 START_S, WEEK_S = 600.0, 604_800.0
 HUB_NAME = r"\w[\w.-]*/[a-zA-Z][\w.-]*(@\S+)?"
 """OWNER/MODEL or OWNER/MODEL@REVISION, but not OpenAI's spelling `ViT-B/32`."""
-Section = TypeVar("Section", bound=Frozen)
 AUTO = "auto"
 """The name of the backbone until the loader has chosen one."""
 
@@ -467,7 +466,7 @@ def _merged(asked: Any, stored: Any, path: str, written: frozenset[str]) -> Any:
     return asked if any(f"{key}.".startswith(f"{path}.") for key in written) else stored
 
 
-def with_default(section: Section, key: str, value: object) -> Section:
+def with_default[Section: Frozen](section: Section, key: str, value: object) -> Section:
     """The section with this value, unless it sets the key itself. The key still counts as unset."""
     if key in section.model_fields_set:
         return section
@@ -476,7 +475,7 @@ def with_default(section: Section, key: str, value: object) -> Section:
     return changed
 
 
-def with_values(whole: Section, values: Mapping[str, object], *, only_unset: bool = False) -> Section:
+def with_values[Section: Frozen](whole: Section, values: Mapping[str, object], *, only_unset: bool = False) -> Section:
     """Return an experiment or a setting with these values, by their dotted keys."""
 
     def changed(section: Frozen | dict[str, Any], path: str, value: object) -> Any:
@@ -492,7 +491,7 @@ def with_values(whole: Section, values: Mapping[str, object], *, only_unset: boo
     return whole
 
 
-def with_unset(whole: Section, values: Mapping[str, object]) -> Section:
+def with_unset[Section: Frozen](whole: Section, values: Mapping[str, object]) -> Section:
     """The same, wherever it sets no value itself. The keys still count as unset."""
     return with_values(whole, values, only_unset=True)
 

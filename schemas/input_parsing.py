@@ -6,12 +6,10 @@ Ambiguous values are refused.
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from copy import deepcopy
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails, InitErrorDetails, PydanticCustomError
-
-M = TypeVar("M", bound=BaseModel)
 
 Location = tuple[int | str, ...]
 """The path to a value, e.g. ("rounds", "quorum")."""
@@ -26,7 +24,9 @@ THOUSANDS = re.compile(r"[-+]?[1-9][0-9]{0,2}(\.[0-9]{3})+")
 """Numbers such as 1.000, which is one in English and a thousand in German."""
 
 
-def parse_input(model: type[M], values: Mapping[str, Any], spelling: Spelling, context: object = None) -> M:
+def parse_input[M: BaseModel](
+    model: type[M], values: Mapping[str, Any], spelling: Spelling, context: object = None
+) -> M:
     """Validate the values that a user typed, after correcting them. Raises ValidationError."""
     corrected = deepcopy(dict(values))
     for _ in range(MOST_PASSES):

@@ -137,7 +137,7 @@ def _read(file: str, class_name: str = "") -> MethodProfile:
     try:
         with open(file, "rb") as source:
             return _stated(source.read(), class_name)
-    except (OSError, SyntaxError, TypeError, ValueError):
+    except OSError, SyntaxError, TypeError, ValueError:
         return MethodProfile()
 
 

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from difflib import get_close_matches
-from typing import Any, TypeVar, get_args
+from typing import Any, get_args
 
 from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
@@ -11,8 +11,6 @@ from pydantic_core import ErrorDetails
 from quorate.schemas.base import NAME, SHOWN
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.input_parsing import Location, Spelling, parse_input
-
-M = TypeVar("M", bound=BaseModel)
 
 LONGEST = 80
 """Characters of a name in a message, at most."""
@@ -43,7 +41,7 @@ PATTERNS = {
 """Descriptions of patterns."""
 
 
-def parse(
+def parse[M: BaseModel](
     model: type[M],
     document: Mapping[str, Any],
     where: str | Callable[[Location], str],

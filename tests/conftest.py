@@ -37,7 +37,7 @@ os.environ["PATH"] = os.pathsep.join([sysconfig.get_path("scripts"), *os.get_exe
 
 @given(strategies.none())
 def _register_random(_: None) -> None:
-    """Hypothesis looks for references to its generator at its first test. On Python 3.14, `gc.freeze` hides them."""
+    """Hypothesis looks for references to its generator at its first test. `gc.freeze` hides them."""
 
 
 @pytest.hookimpl(wrapper=True)

@@ -401,7 +401,7 @@ def _probed_gpus() -> tuple[int, str]:
         result = subprocess.run(program, capture_output=True, check=False, encoding="utf-8")
     try:
         count, problem = json.loads(result.stdout.splitlines()[-1])
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return 0, (result.stderr.strip().splitlines() or [f"torch ended with {result.returncode}"])[-1]
     return count, problem
 

@@ -9,25 +9,19 @@ permissions: {contents: read}
 jobs:
   make:
     if: github.event_name != 'schedule'
-    name: ${{ matrix.target }} (${{ matrix.python }})
+    name: ${{ matrix.target }}
     runs-on: ubuntu-latest
     timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.14"]
         target: [check, test, test-slow, test-published, test-lowest, test-stack, test-faults, test-compose, test-charts]
-        exclude:  # one version is enough for these
-          - {python: "3.14", target: test-lowest}
-          - {python: "3.14", target: test-faults}
-          - {python: "3.14", target: test-compose}
-          - {python: "3.14", target: test-charts}
     env: {CI: "true", TORCH_BUILD: cuda}  # the build whose hashes are pinned
     steps:
       - uses: actions/checkout@v7
         with: {fetch-depth: 0}  # the tests of upgrades run earlier commits
       - uses: actions/setup-python@v7
-        with: {python-version: "${{ matrix.python }}"}
+        with: {python-version-file: .python-version}
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends prometheus faketime haproxy
       - uses: mamba-org/setup-micromamba@v3  # puts micromamba on the PATH
         with: {init-shell: none}
@@ -35,27 +29,22 @@ jobs:
       - run: make ${{ matrix.target }}
       - uses: actions/upload-artifact@v7  # the time of each test
         if: always()
-        with: {name: "${{ matrix.target }}-${{ matrix.python }}", path: test-results, if-no-files-found: ignore}
+        with: {name: "${{ matrix.target }}", path: test-results, if-no-files-found: ignore}
 
   readme:  # the README's two commands, with nothing installed for them
     if: github.event_name != 'schedule'
-    name: make demo, make test (${{ matrix.os }}, ${{ matrix.python }})
+    name: make demo, make test (${{ matrix.os }})
     runs-on: ${{ matrix.os }}
     timeout-minutes: 40
     strategy:
       fail-fast: false
       matrix:
         os: [ubuntu-latest, macos-latest]
-        python: ["3.14"]
-        include:
-          - {os: macos-latest, python: "3.11"}
-          - {os: ubuntu-latest, python: "3.12"}
-          - {os: ubuntu-latest, python: "3.13"}
     env: {CI: "", TORCH_BUILD: cuda}  # as for a user, a test is skipped if its server is missing
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
-        with: {python-version: "${{ matrix.python }}"}
+        with: {python-version-file: .python-version}
       - run: make demo
       - run: make test
 
@@ -67,22 +56,18 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
       - run: make test-exhaustive
 
   newest:  # what `pip install .` gets today
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
     timeout-minutes: 40
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.14"]
     env: {CI: "true"}
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
-        with: {python-version: "${{ matrix.python }}"}
+        with: {python-version-file: .python-version}
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends prometheus faketime haproxy redis-server
       - run: make test-newest
 
@@ -94,7 +79,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
       - run: docker compose build
       - run: kind create cluster --kubeconfig "$RUNNER_TEMP/kubeconfig" --wait 5m
       - run: kind load docker-image quorate:local
@@ -108,6 +93,6 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends prometheus faketime haproxy
       - run: make demo test

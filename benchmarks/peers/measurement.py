@@ -65,7 +65,7 @@ def measure(
 def _check_comparable(found: Peers, part: str) -> None:
     try:
         found.rows()
-    except (KeyError, StatisticsError):
+    except KeyError, StatisticsError:
         raise click.UsageError(f"{part} needs Quorate and one of its peers: add both with --only") from None
 
 

@@ -85,7 +85,7 @@ def on_outside_images(experiment: Experiment) -> WithHits:
     with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
         run = quorate.run(experiment, verbose=False).folder
         answers = [_answers(run, owner, files) for owner, files in tests.items()]
-    found["joint"] = fmean(map(accuracy, answers, tests.values()))
+    found["joint"] = fmean(map(accuracy, answers, tests.values(), strict=True))
     hits = (_hits(*pair) for pair in zip(answers, tests.values(), strict=True))
     found.hits = tuple("".join(str(int(hit)) for hit in own) for own in hits)
     if experiment.method.name == "logistic" and not experiment.evaluate.personal:
@@ -107,7 +107,7 @@ def _pooled(experiment: Experiment, tests: Sequence[Sequence[Path]]) -> float:
     features = features_of(experiment.model.backbone.model_dump_json(), cache)
     model = baselines.tuned_by_folds(baselines.folds(experiment, features, cache), features.backbone.dim)
     answers = [model.predict(baselines.unit_features(files, experiment, features)) for files in tests]
-    return fmean(map(accuracy, answers, tests))
+    return fmean(map(accuracy, answers, tests, strict=True))
 
 
 def accuracy(answers: Sequence[str], files: Sequence[Path]) -> float:

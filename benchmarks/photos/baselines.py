@@ -128,7 +128,9 @@ def _candidates(x: Array, y: Array, dim: int | None, penalties: Sequence[float] 
         warnings.filterwarnings("ignore", "The number of unique classes")
         for view in views:
             rows = view.transform(x)
-            models += [make_pipeline(view, LogisticRegression(C=c, max_iter=500).fit(rows, y)) for c in penalties]
+            models += [
+                make_pipeline(view, LogisticRegression(alpha=1 / c, max_iter=500).fit(rows, y)) for c in penalties
+            ]
     return models
 
 

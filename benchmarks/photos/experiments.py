@@ -90,7 +90,8 @@ def _proposed(folder: Path) -> Changes:
 
     They also share the rounds: all 20, with a quorum of three quarters.
     """
-    proposed = quorate.init(folder, verbose=False) | {"use_all_labels": False}
+    proposed = quorate.init(folder, verbose=False)
+    proposed["use_all_labels"] = False
     owners = read(proposed, None, {}).rounds.in_flight
     proposed["rounds"] = {"versions": 20, "tolerance": None, "min_updates": 0, **counts_for(owners, spares_one=False)}
     if params := proposed["model"]["backbone"].get("params"):

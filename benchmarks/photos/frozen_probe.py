@@ -43,7 +43,9 @@ def _accuracies(x: torch.Tensor, y: torch.Tensor, widths: tuple[int, ...], seed:
     z = (x - x[train].mean(dim=0)) / x[train].std(dim=0) / x.shape[1] ** 0.5
     z = z @ torch.linalg.qr(z[train].T).Q  # gives the same fit, sooner
     with warnings.catch_warnings(action="ignore"):
-        logistic = LogisticRegressionCV(Cs=[3, 30, 300, 3000], max_iter=500).fit(z[train], y[train])
+        logistic = LogisticRegressionCV(alphas=[1 / c for c in (3, 30, 300, 3000)], max_iter=500).fit(
+            z[train], y[train]
+        )
     return float((probe(x[test]).argmax(dim=1) == y[test]).float().mean()), logistic.score(z[test], y[test])
 
 

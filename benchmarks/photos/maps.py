@@ -124,7 +124,7 @@ def plant_crosses(cells: list[Path], target: Path, draw: np.random.Generator) ->
 
 def _with_cross(file: Path, draw: np.random.Generator) -> Trial:
     image, mask = Image.open(file).convert("RGB").resize((224, 224)), Image.new("L", (224, 224))
-    x, y = draw.integers(12, 212, 2)
+    x, y = draw.integers(12, 212, 2).tolist()
     for canvas in image, mask:
         ImageDraw.Draw(canvas).line([(x - 7, y), (x + 7, y), (x, y), (x, y - 7), (x, y + 7)], "white", 2)
     return Trial(image, MARKED, np.asarray(mask) > 0)

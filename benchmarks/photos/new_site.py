@@ -146,7 +146,7 @@ def drawn(site: NewSite, count: int, random: np.random.Generator) -> torch.Tenso
     """A mask of so many images of each class, or of all that the first half has."""
     y, mask = site.trained.y, torch.zeros_like(site.is_test)
     for label in sorted(set(y.tolist())):
-        mask[random.permutation(np.flatnonzero((y == label) & ~site.is_test))[:count]] = True
+        mask[random.permutation(np.flatnonzero((y == label) & ~site.is_test))[:count].tolist()] = True
     return mask
 
 

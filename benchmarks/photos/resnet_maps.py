@@ -91,7 +91,8 @@ def shapes(number: int, corners: Array, draw: np.random.Generator) -> Scene:
 
 
 def _shape(name: str, draw: np.random.Generator) -> Image.Image:
-    image, colour = Image.new("RGB", (64, 64), tuple(draw.integers(120, 230, 3))), tuple(draw.integers(0, 110, 3))
+    image = Image.new("RGB", (64, 64), tuple(draw.integers(120, 230, 3).tolist()))
+    colour = tuple(draw.integers(0, 110, 3).tolist())
     x, y, side = draw.integers((4, 4, 26), (20, 20, 40)).tolist()
     if name == "disc":
         ImageDraw.Draw(image).ellipse([x, y, x + side, y + side], colour)
@@ -105,10 +106,11 @@ def stamped(number: int, file: Path, draw: np.random.Generator) -> Scene:
     image = Image.open(file).convert("RGB").resize((SIDE, SIDE))
     if number % 2:
         return image, {"plain": Image.new("L", image.size)}
-    stamp, corner = Image.new("RGB", (32, 32)), draw.integers(0, SIDE - 32, 2).tolist()
+    stamp = Image.new("RGB", (32, 32))
+    x, y = draw.integers(0, SIDE - 32, 2).tolist()
     ImageDraw.Draw(stamp).ellipse([3, 3, 28, 28], outline="white", width=5)
-    image.paste(stamp, corner)
-    return image, {"stamped": _mask(corner, 32)}
+    image.paste(stamp, (x, y))
+    return image, {"stamped": _mask((x, y), 32)}
 
 
 def _mask(corner: tuple[int, int], side: int) -> Image.Image:

@@ -104,7 +104,7 @@ def pooled(x: Numbers, y: Labels, inside: Mask) -> tuple[Numbers, Mask]:
 
     def fitted(train: Mask, scored: Mask, c: float) -> Numbers:
         known = ((z[train & (own != UNKNOWN)], own[train & (own != UNKNOWN)]) for own in y.T)
-        models = (LogisticRegression(C=c, max_iter=300).fit(*pair) for pair in known)
+        models = (LogisticRegression(alpha=1 / c, max_iter=300).fit(*pair) for pair in known)
         return np.stack([model.predict_proba(z[scored])[:, 1] for model in models], axis=1)
 
     def error(c: float) -> float:

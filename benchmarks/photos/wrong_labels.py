@@ -70,7 +70,7 @@ def rare_shares(labelled: Labelled, features: torch.Tensor, draws: int) -> Itera
     for seed, rare in enumerate(draws * list(range(len(labelled.images.classes)))):
         random = np.random.default_rng([seed, rare])
         kept = np.setdiff1d(np.arange(len(labels)), random.permutation(np.flatnonzero(labels == rare))[RARE:])
-        cut, x = replace(labelled, images=labelled.images.take(kept)), features[kept]
+        cut, x = replace(labelled, images=labelled.images.take(kept)), features[kept.tolist()]
         own, others = (
             random.permutation(np.flatnonzero(side)) for side in (labels[kept] == rare, labels[kept] != rare)
         )

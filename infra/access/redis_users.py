@@ -122,7 +122,7 @@ class RedisUsers:
             except redis.ResponseError:
                 self.notify(f"the users of Redis are unchanged, because it refuses the command: {BY_HAND}")
                 return
-            except (redis.ConnectionError, redis.TimeoutError):
+            except redis.ConnectionError, redis.TimeoutError:
                 if server in self._primaries.values():
                     raise
                 where = "{host}:{port}".format_map(server.connection_pool.connection_kwargs)

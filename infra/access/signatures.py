@@ -40,7 +40,7 @@ def is_valid(public: str, signature: str, message: bytes) -> bool:
     """Whether the owner of the key has signed the message. The signature may be any text."""
     try:
         Ed25519PublicKey.from_public_bytes(bytes.fromhex(public)).verify(bytes.fromhex(signature), message)
-    except (InvalidSignature, ValueError):
+    except InvalidSignature, ValueError:
         return False
     return True
 

@@ -1,6 +1,6 @@
 # One image for all roles: orchestrator, worker and Celery Flower differ only in their command (compose.yaml, charts/).
 # There is no syntax line, because BuildKit's built-in frontend is sufficient and needs no download.
-ARG PYTHON_IMAGE=python:3.11-slim-bookworm
+ARG PYTHON_IMAGE=python:3.14-slim-bookworm
 
 # These files are mounted and never copied into the image, because a user's own may hold the password of a mirror.
 FROM scratch AS torch-pins

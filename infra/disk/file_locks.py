@@ -43,7 +43,7 @@ def has_owner(file: IO[Any], path: Path) -> bool:
     with _explained(path):
         try:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        except (BlockingIOError, PermissionError):
+        except BlockingIOError, PermissionError:
             return True
     return False
 

@@ -1,7 +1,7 @@
 """What is at a path. If the system cannot tell, these functions raise OSError: unreadable does not mean absent.
 
-Use them in place of the methods of `Path`. Since Python 3.14 those answer False after any error, and `glob` has always
-skipped a locked folder. Use `os.path` where False is the right answer to an error, as for a hint.
+Use them in place of the methods of `Path`. Those answer False after any error, and `glob` skips a locked folder.
+Use `os.path` where False is the right answer to an error, as for a hint.
 """
 
 import errno
@@ -39,16 +39,11 @@ def matching(folder: Path, pattern: str) -> list[Path]:
     return []
 
 
-def resolve(path: Path) -> Path:
-    """The absolute path without links. Before Python 3.13, that method of `Path` raises RuntimeError for a loop."""
-    return Path(os.path.realpath(path))
-
-
 def path_from(folder: Path, path: Path) -> str:
     """The path for a file in the folder to name. It is relative, unless `..` would lead elsewhere because of a link."""
     with suppress(ValueError):  # on another drive of Windows
         relative = os.path.relpath(path, folder)
-        if resolve(folder / relative) == resolve(path):
+        if (folder / relative).resolve() == path.resolve():
             return relative
     return str(path.absolute())
 

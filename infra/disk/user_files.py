@@ -6,7 +6,7 @@ import shutil
 from itertools import count
 from pathlib import Path
 
-from quorate.infra.disk.file_status import exists, is_file, resolve
+from quorate.infra.disk.file_status import exists, is_file
 from quorate.infra.disk.files import move_once, write_whole
 
 
@@ -18,7 +18,7 @@ def is_read_only(path: Path) -> bool:
 def rewrite(path: Path, data: bytes) -> None:
     """Replace the content of a file, atomically if a new file can take its place. Raises OSError."""
     try:
-        write_whole(resolve(path), data, _move_as_same_file)
+        write_whole(path.resolve(), data, _move_as_same_file)
     except OSError as e:
         # Not so in a locked folder, for the file of another user, or for one that is mounted into a container.
         if e.errno not in (errno.EACCES, errno.EPERM, errno.EROFS, errno.EBUSY):

@@ -90,7 +90,7 @@ def _limit() -> None:
         _, most = resource.getrlimit(kind)
         try:
             resource.setrlimit(kind, (MEMORY if most == resource.RLIM_INFINITY else min(MEMORY, most), most))
-        except (ValueError, OSError):  # macOS refuses to limit the address space
+        except ValueError, OSError:  # macOS refuses to limit the address space
             if kind == resource.RLIMIT_AS:
                 threading.Thread(target=_watch_memory, daemon=True).start()
 

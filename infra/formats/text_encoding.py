@@ -29,6 +29,6 @@ def text_encoding(name: str) -> str:
     """The name, if it is a text encoding that Python knows. Raises ValueError."""
     try:
         io.TextIOWrapper(io.BytesIO(), name)
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         raise ValueError(f"{name[:40]!r} is not an encoding; use e.g. utf-8, cp1252, utf-16-le, gb18030") from None
     return name

@@ -210,7 +210,7 @@ class _OutOfBoundsError(yaml.MarkedYAMLError):
 class _Loader(yaml.SafeLoader):
     """Accepts plain values only: no aliases, which can explode, no tags, and no duplicate keys."""
 
-    yaml_implicit_resolvers: dict[str, Any] = {}
+    yaml_implicit_resolvers = {}
 
     def __init__(self, text: str) -> None:
         super().__init__(text)

@@ -53,7 +53,7 @@ class DiskWatch:
         while exists(self.folder / "s3") and not self.stopped.is_set():
             try:
                 return self._restart()
-            except (StoreError, OSError):
+            except StoreError, OSError:
                 if not self._is_full():
                     raise
                 self.stopped.wait(1.0)

@@ -63,7 +63,7 @@ class Endpoint:
             raise ConfigError("the TLS connection to the black box failed", hint=hint) from None
         except urllib3.exceptions.NewConnectionError:
             raise _Transient("could not be reached") from None
-        except (urllib3.exceptions.TimeoutError, TimeoutError):
+        except urllib3.exceptions.TimeoutError, TimeoutError:
             raise _Transient(f"did not answer within {self.timeout_s:g} s") from None
         except urllib3.exceptions.HTTPError:
             raise _Transient("broke off the connection") from None

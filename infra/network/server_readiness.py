@@ -4,7 +4,6 @@ One that does not answer at all is not waited for, because its address may be wr
 """
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from tenacity import RetryCallState, Retrying, retry_if_exception, stop_after_delay, wait_fixed
 
@@ -13,7 +12,6 @@ STARTING_S = 30.0
 EVERY_S = 1.0
 """Seconds between two attempts."""
 
-T = TypeVar("T")
 Notify = Callable[[str], None]
 """Shows a line to the user."""
 
@@ -22,7 +20,7 @@ def ignore(line: str) -> None:
     """Do nothing with the line."""
 
 
-def wait_until_ready(ask: Callable[[], T], is_starting: Callable[[Exception], bool], name: str, notify: Notify) -> T:
+def wait_until_ready[T](ask: Callable[[], T], is_starting: Callable[[Exception], bool], name: str, notify: Notify) -> T:
     """What `ask` returns, called again as long as `is_starting` is true of its error. Raises the last error.
 
     name: of the server, for `notify`.

@@ -49,7 +49,7 @@ def ca_certificate(text: str) -> str:
     try:
         if text:
             ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=text)
-    except (ssl.SSLError, TypeError):
+    except ssl.SSLError, TypeError:
         raise ValueError("must be a certificate in PEM format; QUORATE_CA_FILE names a file with one") from None
     return text
 

@@ -58,7 +58,7 @@ class Keys:
         try:
             document = json.loads(text)
             found = _Exported.model_validate(document.get("Credentials", document))
-        except (ValueError, AttributeError, RecursionError):  # their messages may show a secret
+        except ValueError, AttributeError, RecursionError:  # their messages may show a secret
             message = "QUORATE_S3_CREDENTIALS: not JSON with AccessKeyId, SecretAccessKey and any Expiration in UTC"
             raise SettingsError(message, hint="write it with: aws sts assume-role --output json") from None
         return cls(found.access, found.secret, found.token or "", found.expires.timestamp() if found.expires else inf)

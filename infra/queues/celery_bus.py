@@ -122,7 +122,7 @@ class CeleryBus:
             if self.keys and site:  # its Redis user may not answer
                 return f"{waiting} waiting" if site in self.keys.current().members else _no_key(site, self.keys)
             answers = self._app.control.inspect(timeout=1.0).active_queues() or {}
-        except (StoreError, OperationalError, OSError):
+        except StoreError, OperationalError, OSError:
             return "the broker does not answer"
         serving = sum(any(q["name"] == queue(site) for q in queues) for queues in answers.values())
         return f"{waiting} waiting, {serving} worker{'' if serving == 1 else 's'}"

@@ -148,5 +148,5 @@ def _mark_of(site: str | None, message: str) -> str:
     """The id of the mark for one of kombu's messages; empty if it holds no task."""
     try:
         return mark_id(site, json.loads(base64.b64decode(json.loads(message)["body"]))[0][0])
-    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except ValueError, LookupError, TypeError, AttributeError, RecursionError:
         return ""

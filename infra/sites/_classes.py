@@ -68,7 +68,7 @@ def _key_of_key_holder(settings: Settings) -> str:
     try:
         with client(settings.state_url, retries=0) as state:
             return str(state.get(key(claim_name(settings.key_holder.removeprefix("site:")), "lease")) or "")
-    except (redis.RedisError, UnicodeError):
+    except redis.RedisError, UnicodeError:
         return ""
 
 
@@ -106,7 +106,7 @@ def _latest(settings: Settings, sites: Iterable[str], name: str = CLASSES) -> di
 def _read(state: Any, site: str, name: str = CLASSES) -> dict[str, str]:
     try:
         entries = state.xrevrange(inbox(site, name), count=1)
-    except (UnicodeError, redis.ResponseError):
+    except UnicodeError, redis.ResponseError:
         return {}
     return dict(entries[0][1]) if entries else {}
 

@@ -21,7 +21,7 @@ def served_until(keys: Path) -> datetime | None:
     """When the certificate of the gateway with this folder of keys ends; None if there is none that can be read."""
     try:
         return end_of(read_whole(keys / "gateway/server.pem", _MAX_BYTES))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

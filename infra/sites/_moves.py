@@ -60,5 +60,5 @@ def _id(site: Member) -> str:
 def _read(keys: Path) -> dict[str, PublicAddress]:
     try:
         return _NOTES.validate_json(read_whole(keys / FILE, _MAX_BYTES))
-    except (FileNotFoundError, ValidationError):  # the notes only serve a warning
+    except FileNotFoundError, ValidationError:  # the notes only serve a warning
         return {}

@@ -70,7 +70,7 @@ def own_certificate(certificate: Path, key: Path | None) -> tuple[bytes, str]:
         raise ConfigError(f"{certificate} holds no certificate in PEM format", hint=hint) from None
     try:
         private = serialization.load_pem_private_key(secret, None)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         hint = "name a PEM file without a passphrase with --key"
         raise ConfigError(f"{key or certificate} holds no readable private key", hint=hint) from None
     chain = _completed(chain, certificate.with_name("ca.crt"))
@@ -82,7 +82,7 @@ def _completed(chain: list[x509.Certificate], file: Path) -> list[x509.Certifica
     """The chain with those of its issuers that the file has. The file may be missing, empty, or about other servers."""
     try:
         others = x509.load_pem_x509_certificates(read_whole(file, MAX_BYTES))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return chain
     while issuers := [other for other in others if other not in chain and _has_issued(other, chain[-1])]:
         chain = [*chain, issuers[0]]
@@ -92,7 +92,7 @@ def _completed(chain: list[x509.Certificate], file: Path) -> list[x509.Certifica
 def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         return False
     return certificate.issuer != certificate.subject  # a root ends the chain, even if its CA has renewed it
 
@@ -111,10 +111,10 @@ def check_certificate(file: Path, host: str, ca: str) -> None:
             raise ConfigError(f"the certificate {validity(end)}", hint=RENEW)
         hint = f"it must name {host}; append its chain to the file, with your own CA last or in ca.crt beside it"
         raise ConfigError(f"sites would not trust the certificate: {why}", hint=hint)
-    client.verify_flags |= ssl.VERIFY_X509_STRICT  # the default from Python 3.13 on, whichever runs here
+    client.verify_flags |= ssl.VERIFY_X509_STRICT  # as at a site
     if why := _refusal(client, server, host):
         hint = "issue it again with the extensions that RFC 5280 requires, such as keyUsage for a CA"
-        raise ConfigError(f"sites with Python 3.13 or newer would not trust the certificate: {why}", hint=hint)
+        raise ConfigError(f"sites would not trust the certificate: {why}", hint=hint)
 
 
 def _refusal(client: ssl.SSLContext, server: ssl.SSLContext, host: str) -> str:

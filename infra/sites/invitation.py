@@ -72,6 +72,6 @@ def read_invitation(path: Path) -> Invitation:
         raise ConfigError(f"there is no file {path}", hint=hint)
     try:
         return Invitation.model_validate(read_mapping(path))
-    except (ValidationError, ConfigError):
+    except ValidationError, ConfigError:
         hint = advise("copy it from the coordinator again; `{}` writes one there", Command("site invite", "NAME"))
         raise ConfigError(f"{path} is not a complete invitation", hint=hint) from None

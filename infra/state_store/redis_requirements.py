@@ -53,7 +53,7 @@ def check_commands(connection: redis.Redis, url: str, variable: str) -> None:
     for command in _COMMANDS:
         try:
             connection.execute_command(*command)  # type: ignore[no-untyped-call]
-        except (errors.ClusterCrossSlotError, errors.MovedError):
+        except errors.ClusterCrossSlotError, errors.MovedError:
             raise SettingsError(f"{variable}: {_CLUSTER}", hint=_NO_CLUSTER) from None
         except Demoted:
             if sentinels_of(url) is None:

@@ -151,7 +151,7 @@ def _entry(line: bytes, path: Path, number: int) -> Entry:
         entry = Entry(**json.loads(line))
         int(entry.id)
         float(entry.at)
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         hint = "without this file the run continues from its last version"
         raise StoreError(f"{path}: line {number} is damaged", hint=hint) from None
     return entry

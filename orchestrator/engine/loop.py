@@ -75,7 +75,7 @@ class Loop:
         step = decide(self.state, self.context.clock.now())
         try:
             self.follow(step)
-        except (BlobExists, BlobMissing):
+        except BlobExists, BlobMissing:
             if not self._adopt_newer_commit():
                 raise
         return not isinstance(step, End)

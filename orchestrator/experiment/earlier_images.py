@@ -39,7 +39,7 @@ def _data_of_runs(folder: Path) -> Iterator[Data]:
         try:
             experiment = first(read_beginning(folder), StartedEvent).experiment
             yield Data.model_validate(experiment.get("data"))
-        except (QuorateError, ValueError):
+        except QuorateError, ValueError:
             return
         if start := experiment.get("start_from"):
             folder = Path(str(start)).parent

@@ -23,7 +23,7 @@ def inheriting(method: Choice, earlier: Choice) -> Choice:
         params = method.params | _inherited(method, earlier)
         completed = Choice(name=method.name, params=params)
         designs(completed)
-    except (PluginError, ValidationError):  # the plan reports a wrong method, and the run one that does not fit
+    except PluginError, ValidationError:  # the plan reports a wrong method, and the run one that does not fit
         return method
     return completed
 

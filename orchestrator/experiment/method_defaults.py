@@ -101,7 +101,7 @@ def _size(experiment: Experiment) -> Size:
     try:
         images = read_images(experiment.data, settings.read().cache)
         owners = owners_of(images, experiment.data, seed=experiment.seed, independent=independent).clients.values()
-    except (ConfigError, DataError):  # the check of the data reports it, unless only the workers have them
+    except ConfigError, DataError:  # the check of the data reports it, unless only the workers have them
         return Size(owners=_named_owners(experiment))
     parts = (owner.parts.without_val() if independent else owner.parts for owner in owners)
     return Size(sum(len(own.train) > 0 for own in parts), len(images), len(images.classes))

@@ -6,7 +6,6 @@ from itertools import takewhile
 from pathlib import Path
 
 import quorate
-from quorate.infra.disk.file_status import resolve
 from quorate.schemas.advice import Command
 
 NAMES = {"pacs_hub": "pacs", "pacs": "pacs_folder"}
@@ -15,7 +14,7 @@ NAMES = {"pacs_hub": "pacs", "pacs": "pacs_folder"}
 
 def shipped_files() -> dict[str, Path]:
     """The file of each experiment, by its name."""
-    files = (resolve(file) for folder in quorate.__path__ for file in Path(folder).glob("experiments/*.yaml"))
+    files = (file.resolve() for folder in quorate.__path__ for file in Path(folder).glob("experiments/*.yaml"))
     return dict(sorted((NAMES.get(file.stem, file.stem), file) for file in files))
 
 

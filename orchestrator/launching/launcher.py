@@ -6,7 +6,6 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from rich.console import Console
 
@@ -57,7 +56,6 @@ from quorate.workers.execution.worker import Worker
 RESUME_WAIT_S = 60.0
 """How long `--resume` waits for another loop's lease."""
 
-T = TypeVar("T")
 Watcher = Callable[[Event], None]
 
 
@@ -167,7 +165,7 @@ def _check_locally(plan: Plan, name: str, runtime: Runtime, environment: Setting
             preflight.check_same_split(begun.experiment, last, runtime.blobs, environment)
 
 
-def _on_gpu_or_cpu(work: Callable[[], T], experiment: Experiment) -> T:
+def _on_gpu_or_cpu[T](work: Callable[[], T], experiment: Experiment) -> T:
     """Repeat the work on the CPU if the GPU fails in it, as a task would."""
     try:
         return work()
@@ -255,7 +253,7 @@ def _without_more_budget(runtime: Runtime, name: str, experiment: Experiment) ->
     )
 
 
-def _call_each(*listeners: Callable[[T], None]) -> Callable[[T], None]:
+def _call_each[T](*listeners: Callable[[T], None]) -> Callable[[T], None]:
     def call(item: T) -> None:
         for listener in listeners:
             listener(item)
@@ -287,7 +285,7 @@ def _explained(name: str) -> Iterator[None]:
         yield
     except KeyboardInterrupt:
         raise Interrupted(name) from None
-    except (BlobCorrupt, BlobMissing):
+    except BlobCorrupt, BlobMissing:
         raise
     except (BlobError, StoreError, WorkerFault) as e:
         hint = joined("; ", (e.hint, resume)) if e.hint == memory.CURE else e.hint or resume

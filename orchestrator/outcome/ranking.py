@@ -61,7 +61,7 @@ class ClassIntervals:
 
     def of_classes(self) -> tuple[ScoresOfClass, ...]:
         """Return them in the order of the classes. Several labels are decided by their thresholds."""
-        return tuple(map(self._of_class, self._classes, self._decisions))
+        return tuple(map(self._of_class, self._classes, self._decisions, strict=False))
 
     def mean_auc(self, value: float, variance: float) -> Estimate:
         """Return the interval of the mean over the labels, as if they were independent, or wider with `variance`."""

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from functools import cached_property
 from math import sqrt
 
+import numpy as np
 import torch
 
 from quorate.compute.tensors import Tensors, flatten, unflatten
@@ -113,7 +114,8 @@ class Mechanism:
 
     def wide_total(self, updates: Iterable[Sent], scale: WideScale, bound: float, form: Tensors) -> Tensors:
         """As `total`, for updates of 64-bit integers."""
-        return scale.total(self._unmasked(updates, self._terms(2 * _length(form), scale)), form, bound)
+        words = self._unmasked(updates, self._terms(2 * _length(form), scale))
+        return scale.total(words.astype(np.int64, copy=False), form, bound)
 
     def _unmasked(self, updates: Iterable[Sent], terms: Terms) -> Summand:
         assert self.key_holder is not None, "only a run with secure aggregation has masks"
@@ -129,7 +131,7 @@ class Mechanism:
             return sum(bounded, start=torch.zeros(length))
         largest = max_value(self.experiment, self.noise_multiplier)
         words = self._unmasked(updates, self._terms(length))
-        total = fixed_point.dequantise(words, largest)
+        total = fixed_point.dequantise(words.astype(np.int32, copy=False), largest)
         if not self._is_possible(total, count):
             raise MaskRefused("the sum is too large, so one of the masked updates is not valid")
         return total

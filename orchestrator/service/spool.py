@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 from pydantic import BeforeValidator, Field, ValidationError
 
@@ -40,8 +40,6 @@ from quorate.schemas.run_records import Event
 from quorate.schemas.waiting import Trouble, WaitingEvent
 
 FOLDER = Path(".quorate/service")
-
-Record = TypeVar("Record", bound=Frozen)
 
 
 class Need(Frozen):
@@ -290,7 +288,7 @@ def _text(path: Path) -> str:
         return ""
 
 
-def _read(path: Path, record: type[Record]) -> Record | None:
+def _read[Record: Frozen](path: Path, record: type[Record]) -> Record | None:
     """The record in a file; None if it is missing or damaged, as after a power cut. Raises OSError."""
     try:
         return record.model_validate_json(_text(path))

@@ -116,7 +116,7 @@ def _tensors(file: Path) -> "Tensors":
 
     try:
         return unpack(files.read_whole(file, LARGEST))
-    except (OSError, CodecError):
+    except OSError, CodecError:
         raise ConfigError(f"{file} is damaged", hint="delete it to use an earlier version") from None
 
 

@@ -5,7 +5,6 @@ import time
 from collections import defaultdict
 from collections.abc import Callable
 from math import inf
-from typing import TypeVar
 
 import structlog
 from tenacity import RetryCallState, Retrying, retry_if_exception_type, stop_after_delay, wait_exponential
@@ -32,8 +31,6 @@ NOTABLE_S = 30.0
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
-
 
 @functools.cache
 def warn_once(line: str) -> None:
@@ -50,7 +47,7 @@ def rule_out_outage(blobs: BlobStore, run: str, failure: TaskFailure) -> None:
         blobs.put(keys.probe(run), b"probe")
 
 
-def with_retries(call: Callable[[], T], limit_s: float) -> T:
+def with_retries[T](call: Callable[[], T], limit_s: float) -> T:
     """Call until the server answers, for at most `limit_s` seconds. Raises what `call` raises.
 
     Only for a run that exists: for a new one, a server that is down looks the same as a wrong address.

@@ -253,7 +253,7 @@ def read_split(folder: Path) -> SplitRecord | None:
         return SplitRecord.model_validate_json(files.read_whole(folder / SPLIT, LARGEST))
     except FileNotFoundError:
         return None
-    except (OSError, ValidationError):
+    except OSError, ValidationError:
         raise ConfigError(f"{folder / SPLIT} is damaged", hint="copy the folder of the run again") from None
 
 

@@ -32,5 +32,5 @@ def read_waiting(state: StateStore, run: str, version: int) -> WaitingEvent | No
     try:
         event = Event.model_validate_json(state.notes(run, [WAITING]).get(WAITING, ""))
         return still_waiting(event, version, time.time())
-    except (ValidationError, ConfigError):
+    except ValidationError, ConfigError:
         return None

@@ -132,6 +132,7 @@ class ClassNames:
     """The argument `classes`, and the namings of all datasets that were read with it."""
 
     def __init__(self, classes: Classes) -> None:
+        pairs: list[tuple[object, object]]
         pairs = list(classes.items() if isinstance(classes, Mapping) else enumerate(classes or ()))
         if all(isinstance(new, int) and not str(old).isdecimal() for old, new in pairs):  # as in `class_to_idx`
             pairs = [(number, name) for name, number in pairs]

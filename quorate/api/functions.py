@@ -13,7 +13,6 @@ from quorate.api.hints import python_hints
 from quorate.api.result import Result
 from quorate.api.starting_message import print_starting
 from quorate.infra import logs, settings
-from quorate.infra.disk.file_status import resolve
 from quorate.infra.formats.yaml_files import Document
 from quorate.infra.settings import require_extra
 from quorate.infra.site_access import coordinator_settings
@@ -187,7 +186,7 @@ def compare(runs: str | Path | Result | Iterable[str | Path | Result]) -> Compar
         raise ConfigError("a comparison is of last versions", hint="pass the results without .best")
     folders: dict[str, Path] = {}
     for result in results:
-        if resolve(first := folders.setdefault(result.details.run, result.folder)) != resolve(result.folder):
+        if (first := folders.setdefault(result.details.run, result.folder)).resolve() != result.folder.resolve():
             raise ConfigError(
                 f"{first} and {result.folder} are both called {result.name}", hint="give each run its own name"
             )

@@ -285,7 +285,7 @@ class Result:
         texts: those to choose from, after training on captions.
         """
         names = texts or self._classifier.facts.classes
-        return [names[i] for i in self.predict_proba(images, texts).argmax(axis=1)]
+        return [names[i] for i in self.predict_proba(images, texts).argmax(axis=1).tolist()]
 
     @python_hints()
     def predict_labels(self, images: "Images") -> list[list[str]]:

@@ -15,7 +15,7 @@ def coordinator_actions() -> list[Action]:
     """Those of the coordinator in this folder. Wrong settings only hide what the servers know."""
     try:
         environment = keyed_settings() or settings.read()
-    except (QuorateError, OSError, ValueError):
+    except QuorateError, OSError, ValueError:
         environment = settings.Settings.model_construct()
     return actions_here(Spool(), environment)
 

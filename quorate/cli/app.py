@@ -156,7 +156,7 @@ def program(command: click.Command) -> None:
     except OSError as e:
         print_error(f"{e.filename}: {e.strerror}" if e.filename else e, name)
         sys.exit(1)
-    except (KeyboardInterrupt, click.Abort):
+    except KeyboardInterrupt, click.Abort:
         print_error("interrupted", name)
         sys.exit(130)
     except (MemoryError, RuntimeError) as e:

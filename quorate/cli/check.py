@@ -20,7 +20,6 @@ from quorate.api.starting_message import starting
 from quorate.cli.options import EXPERIMENT, SET, _with_weights_beside
 from quorate.infra import logs, settings
 from quorate.infra.access.signatures import POOL
-from quorate.infra.disk.file_status import resolve
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.libraries import loading_torch
 from quorate.infra.network import proxy
@@ -126,7 +125,7 @@ def _next_step(path: Path, credentials: Invitation | None, environment: Settings
         member = (current_worker_key() or "").partition(":")[0]
         name = "NAME" if member in ("", POOL) else member
         return Step("join", Command("worker", Flag("site", name), Flag("data", str(path))))
-    steps = [] if resolve(path.parent) == Path.cwd() else [f"cd {shlex.quote(str(path.parent))}"]
+    steps = [] if path.parent.resolve() == Path.cwd() else [f"cd {shlex.quote(str(path.parent))}"]
     command = joined(" && ", [*steps, Command("join") if credentials else Command("join", "INVITATION")])
     if path.name != SITE_FILE.name:
         command = f"rename the file to {SITE_FILE}, then {command}"

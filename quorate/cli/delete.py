@@ -12,7 +12,7 @@ import click
 
 from quorate.cli.options import SITE
 from quorate.infra import settings
-from quorate.infra.disk.file_status import exists, is_dir, resolve
+from quorate.infra.disk.file_status import exists, is_dir
 from quorate.infra.disk.files import is_folder
 from quorate.infra.local.own_servers import OwnServers, has_own_store
 from quorate.infra.object_store.blobs import FileBlobs
@@ -135,7 +135,7 @@ def _other_store(run: str, environment: Settings, servers: OwnServers | None) ->
     """Where this folder may keep the run, apart from the store of the settings."""
     default = Settings.model_fields["blobs"].default
     local = settings.folder(default)
-    is_named = environment.blobs.startswith("file:") and resolve(settings.folder(environment.blobs)) == resolve(local)
+    is_named = environment.blobs.startswith("file:") and settings.folder(environment.blobs).resolve() == local.resolve()
     if not is_named and is_dir(local / keys.root(run)) and any(FileBlobs(local).keys(keys.root(run))):
         hint = f"repeat this command in a new shell, with QUORATE_BLOBS={default}"
         return StoreError(f"{local} holds objects of it", hint=hint)

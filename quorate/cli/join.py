@@ -16,7 +16,7 @@ from quorate.cli.site_choices import SiteChoices
 from quorate.infra import logs, settings
 from quorate.infra.access.worker_stores import SiteState
 from quorate.infra.clock import poll
-from quorate.infra.disk.file_status import exists, resolve
+from quorate.infra.disk.file_status import exists
 from quorate.infra.disk.files import write_whole
 from quorate.infra.local.local_servers import refuse_windows
 from quorate.infra.network import proxy
@@ -145,7 +145,7 @@ def _check_same_images(images: Path) -> None:
     from quorate.workers.execution.site import read_site  # noqa: PLC0415
 
     paths = [Path(value) for value in read_site(SITE_FILE).data.params.values() if isinstance(value, str | Path)]
-    if not any(path.is_absolute() and resolve(path).is_relative_to(resolve(images)) for path in paths):
+    if not any(path.is_absolute() and path.resolve().is_relative_to(images.resolve()) for path in paths):
         hint = f"leave out {images}, or replace its `data`: " + Command("init", Flag("site"), Flag("force"), images)
         raise ConfigError(f"{SITE_FILE} exists, and names other images than {images}", hint=hint)
 
@@ -207,9 +207,9 @@ def _write_site_file(images: Path, findings: Findings) -> None:
 
 def _path_in_site_file(images: Path) -> str:
     """Relative only inside the site's folder, because that may move without the images elsewhere."""
-    here, whole = resolve(Path.cwd()), Path(os.path.abspath(images))
-    path = whole if resolve(whole) == resolve(images) else resolve(images)  # `..` after a link leads elsewhere
-    inside = (own.relative_to(here) for own in (path, resolve(path)) if own.is_relative_to(here))
+    here, whole = Path.cwd().resolve(), Path(os.path.abspath(images))
+    path = whole if whole.resolve() == images.resolve() else images.resolve()  # `..` after a link leads elsewhere
+    inside = (own.relative_to(here) for own in (path, path.resolve()) if own.is_relative_to(here))
     return str(next(inside, path))
 
 

@@ -11,11 +11,8 @@ from contextvars import ContextVar, copy_context
 from functools import cache, partial
 from itertools import islice
 from threading import Event
-from typing import TypeVar
 
 import torch
-
-T = TypeVar("T")
 
 spare_threads = ContextVar("spare_threads", default=1)
 """How many threads torch had before `training.one_thread` took them away."""
@@ -31,7 +28,7 @@ def threads_for(images: int, threads: int) -> int:
     return min(threads, max(2, MOST_IMAGES // max(1, images)))
 
 
-def side_by_side(jobs: Iterable[Callable[[], T]], images: int = 0) -> Iterator[T]:
+def side_by_side[T](jobs: Iterable[Callable[[], T]], images: int = 0) -> Iterator[T]:
     """Yield the results in order, computed with one of the spare threads each. So they do not depend on how many.
 
     Only a few jobs are taken at a time, which bounds their memory. Jobs within a job run one after the other.
@@ -52,13 +49,13 @@ def stop_if_abandoned() -> None:
         raise CancelledError
 
 
-def _on_one_thread(job: Callable[[], T], abandoned: Event) -> T:
+def _on_one_thread[T](job: Callable[[], T], abandoned: Event) -> T:
     spare_threads.set(1)
     _abandoned.set(abandoned)
     return job()
 
 
-def run_all(jobs: Iterable[Callable[[], T]], pool: str, size: int, abandoned: Event | None = None) -> list[T]:
+def run_all[T](jobs: Iterable[Callable[[], T]], pool: str, size: int, abandoned: Event | None = None) -> list[T]:
     """The results of the jobs, computed by the pool of this name and size. Each of its threads has one torch thread.
 
     If a job fails or the caller is interrupted, the jobs that have begun still run to their end, and no other begins.

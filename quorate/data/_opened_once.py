@@ -4,12 +4,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import wraps
-from typing import Any, TypeVar, TypeVarTuple, cast
+from typing import Any, TypeVarTuple, cast
 
 from quorate.schemas.base import set_to
 
 Arguments = TypeVarTuple("Arguments")
-T = TypeVar("T")
 
 _RESULTS: ContextVar[dict[tuple[object, ...], Any] | None] = ContextVar("results", default=None)
 
@@ -22,7 +21,7 @@ def remembering_files() -> Iterator[None]:
         yield
 
 
-def remembered(read: Callable[[*Arguments], T]) -> Callable[[*Arguments], T]:
+def remembered[*Arguments, T](read: Callable[[*Arguments], T]) -> Callable[[*Arguments], T]:
     """A function of files whose results `remembering_files` keeps by its arguments' texts. Errors are not kept."""
 
     @wraps(read)

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 import numpy as np
 
@@ -13,8 +12,6 @@ from quorate.schemas.errors import DataError
 from quorate.schemas.names import matching_name, separator_variants
 from quorate.schemas.objective import IN_WORDS
 from quorate.schemas.scores.central_test import CENTRAL_TEST
-
-T = TypeVar("T")
 
 MOST_NAMED = 5
 TESTED: Part = "test"
@@ -117,7 +114,7 @@ def _unknown(images: Images, labels: Sequence[str]) -> list[tuple[str, ...]]:
     return [(*own, *lacking) for own in images.unknown or [()] * len(images)]
 
 
-def _joined(first: Sequence[T], before: int, second: Sequence[T], after: int, *, blank: T) -> tuple[T, ...]:
+def _joined[T](first: Sequence[T], before: int, second: Sequence[T], after: int, *, blank: T) -> tuple[T, ...]:
     """The values of two sets of images with these sizes; empty if neither has any."""
     if not (first or second):
         return ()

@@ -59,7 +59,7 @@ class ImageListCache:
         """The list under a key, if there is one."""
         try:
             return _from_json(dict(json.loads(gzip.decompress(self._path(key).read_bytes()))))
-        except (OSError, EOFError, zlib.error, ValueError, TypeError, KeyError):  # missing or damaged
+        except OSError, EOFError, zlib.error, ValueError, TypeError, KeyError:  # missing or damaged
             return None
 
     def _delete_old(self) -> None:
@@ -85,4 +85,5 @@ def _from_json(stored: dict[str, Any]) -> Images:
     paths = {"paths": PathList(stored["paths"]), "skipped": tuple(map(Path, stored["skipped"]))}
     values |= {name: tuple(map(sys.intern, stored[name])) for name in stored.keys() & {"domains", "clients", "parts"}}
     values |= {name: tuple(map(tuple, stored.get(name, ()))) for name in ("texts", "unknown")}
-    return Images(**values | paths | {"labels": np.array(stored["labels"], dtype=np.int64)})
+    values |= paths | {"labels": np.array(stored["labels"], dtype=np.int64)}
+    return Images(**values)

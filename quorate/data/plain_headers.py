@@ -40,7 +40,7 @@ def plain_header(path: str | os.PathLike[str]) -> bytes | None:
             return _header(file)
         finally:
             os.close(file)
-    except (OSError, ValueError, struct.error):
+    except OSError, ValueError, struct.error:
         return None
 
 

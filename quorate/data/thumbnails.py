@@ -154,4 +154,4 @@ def _normals() -> npt.NDArray[np.float32]:
     pixels = (SIDE // 2) ** 2
     chance = np.frombuffer(hashlib.shake_128(b"sketch").digest(4 * pixels * SKETCH_BITS), "<u4")
     order = np.argsort(chance.reshape(SKETCH_BITS, pixels), kind="stable")
-    return np.where(pixels // 2 > order.T, 1, -1).astype(np.float32)
+    return np.asarray(np.where(pixels // 2 > order.T, 1, -1), dtype=np.float32)

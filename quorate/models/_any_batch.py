@@ -8,17 +8,11 @@ from collections.abc import Mapping, Sequence
 from typing import Any, cast
 
 import torch
-from torch import nn
 from torch.utils._python_dispatch import TorchDispatchMode
-
-from quorate.models._module_copies import with_forward
 
 _aten = torch.ops.aten
 
-ATTENTION = _aten._native_multi_head_attention
-"""It also returns the weights of the attention, which open_clip does not ask for."""
-
-BATCHED_ARGUMENT: dict[object, int] = {_aten.mm: 0, _aten.addmm: 1, _aten.convolution: 0, ATTENTION: 0}
+BATCHED_ARGUMENT: dict[object, int] = {_aten.mm: 0, _aten.addmm: 1, _aten.convolution: 0}
 """For each such operation, the argument whose first dimension grows with the batch."""
 
 OTHER_TOWERS = ("timm_model_name", "hf_model_name", "attentional_pool", "embed_cls")
@@ -31,18 +25,6 @@ _ROUNDS_ALIKE: dict[str, bool] = {}
 def is_known(config: Mapping[str, Any]) -> bool:
     """Whether the tower with this config is one of open_clip's own transformers or ResNets."""
     return not any(config.get(key) for key in OTHER_TOWERS)
-
-
-def with_fixed_layout(model: nn.Module) -> nn.Module:
-    """A copy whose attention uses the same operations for one row as for several, and never the slow ones."""
-    return with_forward(model, nn.MultiheadAttention, _attend)
-
-
-def _attend(layer: nn.MultiheadAttention, query: torch.Tensor, *others: Any, **options: Any) -> Any:
-    if not layer.batch_first or any(other is not query for other in others):
-        return layer.forward(query, *others, **options)
-    x = query.transpose(0, 1).contiguous().transpose(0, 1)  # the layer puts the positions first
-    return layer.forward(x, x, x, **options)
 
 
 class AnyBatch(TorchDispatchMode):
@@ -62,8 +44,7 @@ class AnyBatch(TorchDispatchMode):
         rows = len(x) * self._size // self._count
 
         def compute(part: torch.Tensor) -> torch.Tensor:
-            result = func(*(part if arg is x else arg for arg in args), **options)
-            return cast(torch.Tensor, result[0] if func.overloadpacket is ATTENTION else result)
+            return cast(torch.Tensor, func(*(part if arg is x else arg for arg in args), **options))
 
         def in_fixed_size(part: torch.Tensor) -> torch.Tensor:
             return compute(_padded_like(part, rows))[: len(part)]
@@ -74,7 +55,7 @@ class AnyBatch(TorchDispatchMode):
             is_alike = _ROUNDS_ALIKE[call] = _shows_same_rounding(in_fixed_size(x[-rows:]), result[-rows:])
         if not is_alike:
             result = torch.cat([in_fixed_size(part) for part in x.split(rows)])
-        return (result, None) if func.overloadpacket is ATTENTION else result
+        return result
 
 
 def _padded_like(x: torch.Tensor, rows: int) -> torch.Tensor:

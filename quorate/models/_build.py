@@ -105,6 +105,12 @@ def library(config: Path | None = None) -> Any:
     return open_clip
 
 
+def image_models() -> list[str]:
+    """The names of open_clip's architectures that have an image tower and a text tower. Others are for sound."""
+    names = library().list_models()
+    return [name for name in names if {"vision_cfg", "text_cfg"} <= library().get_model_config(name).keys()]
+
+
 def build(checkpoint: Checkpoint, device: torch.device) -> nn.Module:
     """The frozen model with its weights, in evaluation mode. Raises ConfigError.
 
@@ -245,7 +251,7 @@ def _cure(tensors: Tensors, checkpoint: Checkpoint) -> str:
     if checkpoint.name.startswith("local-dir:"):
         return "open_clip_config.json must have the sizes that the weights were trained with"
     return next(
-        (f"use model: {name}" for name in library().list_models() if _is_of(name, tensors, checkpoint)),
+        (f"use model: {name}" for name in image_models() if _is_of(name, tensors, checkpoint)),
         NAME_ARCHITECTURE,
     )
 

@@ -18,7 +18,7 @@ from quorate.compute import device as devices
 from quorate.compute.gpu_errors import require_finite
 from quorate.infra import activity
 from quorate.models import _block_statistics, _int8, _prompt_embeddings, _siglip
-from quorate.models._any_batch import is_known, with_fixed_layout
+from quorate.models._any_batch import is_known
 from quorate.models._base import Backbone
 from quorate.models._build import SHAPES_ONLY, Checkpoint, Precision, build, library
 from quorate.models._model_files import one_line
@@ -161,7 +161,7 @@ class Clip(Backbone):
         """Features of N texts: float32 (N, D) on CPU, raw, not normalised. Longer texts than the context are cut."""
         if not texts:
             return torch.zeros(0, self.dim)
-        tower, tokens = self._text_encoder.encode_text, self._tokenizer(list(texts))
+        tower, tokens = self._model.encode_text, self._tokenizer(list(texts))
         up_to = BATCH if self._allows_any_batch("text_cfg") else 0
         size = self.checkpoint.cpu_batch
         return encode(tower, tokens, self.device, self.dim, size, up_to=up_to, room=self._text_room)
@@ -271,11 +271,7 @@ class Clip(Backbone):
         if self.image_batch == 1 and self.checkpoint.precision == "fp32":
             dtype = torch.bfloat16 if self._uses_autocast else torch.float32
             return replaced(self._model, {"visual": packed(self._model.visual, dtype)})
-        return with_fixed_layout(self._model) if self._allows_any_batch("vision_cfg") else self._model
-
-    @cached_property
-    def _text_encoder(self) -> Any:
-        return with_fixed_layout(self._model) if self._allows_any_batch("text_cfg") else self._model
+        return self._model
 
     def _allows_any_batch(self, tower: str) -> bool:
         """Whether a tower is computed as an AnyBatch, without padding. tower: the name of its config."""

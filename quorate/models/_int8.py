@@ -68,7 +68,7 @@ def _has_exact_kernels() -> bool:
     inputs = np.full((16, 64), 255, dtype=np.uint8)
     try:
         found = Kernel(weight, weight.new_ones(32), weight.new_zeros(32))(inputs)
-    except (AttributeError, RuntimeError):
+    except AttributeError, RuntimeError:
         return False
     return torch.equal(found, 255 * weight.sum(dim=1).expand(16, 32))
 
@@ -79,16 +79,25 @@ def quantised(tower: nn.Module) -> nn.Module:
     for name, layer in tower.named_modules():
         if not ("blocks." in name or name.endswith("attn_pool.kv")):  # the other layers get a single token
             continue
+        if name.rpartition(".")[0] in parts:
+            continue
         if name.endswith(KEPT_IN_FP32):
             parts[name] = packed(layer)
         elif type(layer) is nn.Linear:
             product = Product(layer.weight, layer.bias, zero=LOW if _follows_gelu(tower, name) else MIDDLE)
             parts[name] = with_forward(layer, nn.Linear, partial(_linear, product))
-        elif type(layer) is nn.MultiheadAttention:
+        elif _is_plain_attention(layer):
             parts[name] = SelfAttention(layer)
         elif type(layer) is nn.GELU:
             parts[name] = with_forward(layer, nn.GELU, _gelu)
     return replaced(tower, parts)
+
+
+def _is_plain_attention(layer: Any) -> bool:
+    """Whether it is open_clip's, without norms or learned scales."""
+    if getattr(layer, "in_proj_weight", None) is None:
+        return False
+    return not any(name.startswith(("ln_", "logit_scale", "head_scale")) for name in layer.state_dict())
 
 
 def _follows_gelu(tower: nn.Module, name: str) -> bool:
@@ -111,19 +120,19 @@ def _gelu(_: nn.GELU, x: torch.Tensor) -> torch.Tensor:
 
 
 class SelfAttention(nn.Module):
-    """Stands in for the attention in a block of open_clip, which has no linear layers that could be replaced."""
+    """Stands in for the attention in a block of open_clip, whose first projection is no layer."""
 
-    def __init__(self, layer: nn.MultiheadAttention) -> None:
+    def __init__(self, layer: Any) -> None:
         super().__init__()
         self.heads = layer.num_heads
         self.in_proj = Product(layer.in_proj_weight, layer.in_proj_bias)
         self.out_proj = Product(layer.out_proj.weight, layer.out_proj.bias)
 
-    def forward(self, tokens: torch.Tensor, *_: object, **__: object) -> tuple[torch.Tensor, None]:
+    def forward(self, tokens: torch.Tensor, *_: object, **__: object) -> torch.Tensor:
         """(B, T, W) -> (B, T, W). An image tower passes the tokens as keys and values too, and has no mask."""
         query, key, value = self.in_proj(tokens).view(*tokens.shape[:2], 3, self.heads, -1).permute(2, 0, 3, 1, 4)
         heads = functional.scaled_dot_product_attention(query, key, value)
-        return self.out_proj(heads.transpose(1, 2).flatten(2)), None
+        return self.out_proj(heads.transpose(1, 2).flatten(2))
 
 
 class Product:

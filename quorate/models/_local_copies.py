@@ -53,7 +53,7 @@ class Copy:
         """Raises ConfigError."""
         try:
             return cls(folder, Record.model_validate_json(read_whole(folder / RECORD, LARGEST)))
-        except (OSError, ValidationError):
+        except OSError, ValidationError:
             raise _damaged(folder, RECORD) from None
 
     @property
@@ -117,7 +117,7 @@ def write(root: Path, model: str, revisions: Sequence[str], files: Sequence[Path
 
 def _described(path: Path) -> File:
     with open_regular(path) as file:
-        return File(size=path.stat().st_size, sha256=hashlib.file_digest(file, "sha256").hexdigest())  # type: ignore[arg-type]
+        return File(size=path.stat().st_size, sha256=hashlib.file_digest(file, "sha256").hexdigest())  # type: ignore[call-overload]
 
 
 def _damaged(folder: Path, name: str) -> ConfigError:

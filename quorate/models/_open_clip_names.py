@@ -5,7 +5,7 @@ from difflib import get_close_matches
 from importlib.util import find_spec
 from typing import Any
 
-from quorate.models._build import library
+from quorate.models._build import image_models, library
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.validation_errors import shorten
 
@@ -57,7 +57,7 @@ def _refuse_without_tag(name: str) -> None:
 
 def architecture_of(name: str) -> dict[str, Any]:
     """The config of a model. Raises ConfigError."""
-    _refuse_unknown("model", name, library().list_models())
+    _refuse_unknown("model", name, image_models())
     found: dict[str, Any] = library().get_model_config(name)
     return found
 

@@ -72,5 +72,5 @@ def _pack(layer: nn.Linear, rows: int, dtype: torch.dtype) -> Product | None:
             return lambda x: linear(x, reordered, weight, bias, rows)
         linear, reordered = torch.ops.mkldnn._linear_pointwise, torch.ops.mkldnn._reorder_linear_weight(weight, rows)
         return lambda x: linear(x.to(dtype), reordered, bias, "none", [], "")
-    except (AttributeError, RuntimeError):
+    except AttributeError, RuntimeError:
         return None

@@ -38,7 +38,7 @@ def has_patches(backbone: Backbone) -> bool:
 def is_coarse(clip: Clip) -> bool:
     """Whether this is a ResNet with too few patches for a map. Weights in its earlier stages miss the evidence."""
     tower = clip._model.visual
-    return hasattr(tower, "layer4") and tower.image_size // 32 < SMALLEST_GRID
+    return hasattr(tower, "layer4") and min(tower.image_size) // 32 < SMALLEST_GRID
 
 
 @torch.enable_grad()
@@ -123,13 +123,9 @@ class _WeightedAttention(TorchFunctionMode):
 
     def __torch_function__(self, func: Any, types: object, args: Any = (), kwargs: Any = None) -> Any:
         options = dict(kwargs or {})
-        shares: Any
-        if func is functional.multi_head_attention_forward:
-            shares = func(*args, **options | {"need_weights": True, "average_attn_weights": False})[1]
-        elif func is functional.scaled_dot_product_attention:
-            shares = (args[0] @ args[1].mT * (options.get("scale") or args[0].shape[-1] ** -0.5)).softmax(dim=-1)
-        else:
+        if func is not functional.scaled_dot_product_attention:
             return func(*args, **options)
+        shares = (args[0] @ args[1].mT * (options.get("scale") or args[0].shape[-1] ** -0.5)).softmax(dim=-1)
         tokens, mask = shares.shape[-1], options.get("attn_mask")
         bias = functional.pad(self._bias, (tokens - len(self._bias), 0)) / (tokens * shares[0].detach()).clamp_min(1)
         return func(*args, **options | {"attn_mask": (bias if mask is None else bias + mask).to(args[0].dtype)})

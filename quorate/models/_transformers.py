@@ -5,7 +5,7 @@ differently is refused. Only a centre crop may differ, by one pixel.
 """
 
 from pathlib import Path
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from pydantic import BaseModel, Field, PositiveInt, ValidationError
 from tqdm import tqdm
@@ -33,8 +33,6 @@ ANSWER_S = 30.0
 
 IMAGE_KEYS = {"image_size", "img_size", "num_channels", "patch_size", "pretrained_cfg", "num_features"}
 """The config of an image model of transformers or timm has one of these."""
-
-Parsed = TypeVar("Parsed", bound=BaseModel)
 
 
 class _Tower(BaseModel):
@@ -235,7 +233,7 @@ def _check_vocabulary(folder: Path) -> None:
             raise _unsupported(folder, "its vocabulary is not CLIP's")
 
 
-def _parse(kind: type[Parsed], found: Any, folder: Path) -> Parsed:
+def _parse[Parsed: BaseModel](kind: type[Parsed], found: Any, folder: Path) -> Parsed:
     try:
         return kind.model_validate(found)
     except ValidationError as e:

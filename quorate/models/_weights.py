@@ -142,7 +142,7 @@ def _refuse_other_archives(weights: Path) -> None:
     try:
         with zipfile.ZipFile(weights) as archive:
             names = archive.namelist()
-    except (zipfile.BadZipFile, NotImplementedError, ValueError):
+    except zipfile.BadZipFile, NotImplementedError, ValueError:
         return  # torch will report what is wrong
     if any("/code/" in name for name in names):
         hint = "use them as safetensors, or by their tag: model.backbone.params.pretrained"

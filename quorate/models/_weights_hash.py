@@ -6,7 +6,6 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from quorate.infra.disk.file_status import resolve
 from quorate.infra.disk.files import read_whole, write_whole
 from quorate.schemas.base import digest
 
@@ -44,5 +43,5 @@ def _stamp(weights: Path) -> str | None:
     status = weights.stat()
     if status.st_size < LARGE or time.time() - status.st_ctime < SETTLED_S:
         return None
-    facts = (str(resolve(weights)), status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
+    facts = (str(weights.resolve()), status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
     return digest(ascii(facts).encode())

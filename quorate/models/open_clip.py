@@ -156,7 +156,7 @@ class OpenClip(Clip):
             if model and not model.startswith(LOCAL):
                 return architecture_of(model)
             return self._locate().architecture if self.params.weights or model else {}
-        except (ConfigError, OSError):  # the first use of the weights reports it
+        except ConfigError, OSError:  # the first use of the weights reports it
             return {}
 
     def _locate(self) -> Checkpoint:

@@ -264,7 +264,7 @@ def _value_errors() -> Iterator[None]:
     try:
         yield
     except Exception as e:  # decoders raise all kinds of errors for damaged files
-        e.__traceback__ = None  # on Python 3.13 it forms a reference cycle, which keeps the bytes of the file
+        e.__traceback__ = None  # it can form a reference cycle, which keeps the bytes of the file
         raise ValueError(" ".join(str(e).split())[:200] or type(e).__name__) from None
 
 

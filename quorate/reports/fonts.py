@@ -25,5 +25,5 @@ def families(letters: frozenset[str]) -> tuple[tuple[str, ...], str]:
 def _letters(path: str) -> set[str]:
     try:
         return {chr(code) for code in font_manager.get_font(path).get_charmap()}
-    except (OSError, RuntimeError):  # the font was removed or is damaged
+    except OSError, RuntimeError:  # the font was removed or is damaged
         return set()

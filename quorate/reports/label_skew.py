@@ -84,7 +84,7 @@ def _natural_order(name: str) -> list[str | int]:
 
 def _cells(axes: Axes, table: NDArray[np.int64], cell: float) -> None:
     """Draw the table. Zero is white, so that missing classes stand out."""
-    norm = PowerNorm(0.5, 0, table.max())  # square roots keep small numbers visible
+    norm = PowerNorm(0.5, 0, int(table.max()))  # square roots keep small numbers visible
     shown = np.ma.masked_equal(table, 0)
     drawn = axes.imshow(shown, cmap="Blues", norm=norm, aspect="auto", interpolation="nearest")
     axes.tick_params(axis="x", labelrotation=90)

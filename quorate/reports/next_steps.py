@@ -154,7 +154,7 @@ def _file_of(experiment: Mapping[str, Any]) -> Path | None:
 def _adapter_facts(folder: Path) -> Mapping[str, str]:
     try:
         return read_metadata(folder / ADAPTER)
-    except (OSError, CodecError):  # the folder of a run that ended elsewhere may not be here
+    except OSError, CodecError:  # the folder of a run that ended elsewhere may not be here
         return {}
 
 

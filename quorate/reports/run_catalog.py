@@ -214,7 +214,7 @@ class RunCatalog:
             raise ConfigError(f"there is no run {name!r}", hint=Command("runs") + " lists them") from None
         try:
             return int(json.loads(text)["rounds"]["versions"])
-        except (ValueError, KeyError, TypeError, RecursionError):
+        except ValueError, KeyError, TypeError, RecursionError:
             return 0  # written by another version of Quorate, but the rest of the run can be shown
 
     def _owner(self, name: str) -> RunOwner | None:

@@ -6,7 +6,6 @@ The copy has other bytes than the run's weights, and so another fingerprint. The
 from pathlib import Path
 
 from quorate.infra.disk import files
-from quorate.infra.disk.file_status import resolve
 from quorate.infra.plugins import load
 from quorate.learning.inference.adapter_file import Adapter
 from quorate.schemas.adapter import AdapterFacts
@@ -36,11 +35,11 @@ def record(facts: AdapterFacts, export: Path) -> None:
 
 def on_copy(adapter: Adapter, folder: Path) -> Adapter | None:
     """The adapter on the copy of its backbone; None if its folder is not part of an export with one."""
-    folder = resolve(folder)
+    folder = folder.resolve()
     for export in (folder, *folder.parents[:2]):  # also for visitors/ and clients/OWNER/
         try:
             both = Fingerprints.model_validate_json(files.read_whole(export / RECORD, LARGEST))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
         if both.in_run == adapter.facts.backbone_fingerprint:
             return adapter.with_facts(backbone=_choice(adapter.facts, export), backbone_fingerprint=both.in_export)

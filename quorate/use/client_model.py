@@ -116,7 +116,7 @@ def _in_folder(folder: Path, model: BlobRef) -> Tensors:
     path = folder / personal_models.file_name(model)
     try:
         return unpack(verified(model, files.read_whole(path, personal_models.LARGEST)))
-    except (OSError, BlobError, CodecError):
+    except OSError, BlobError, CodecError:
         raise ConfigError(f"{path} is missing or damaged", hint="copy the whole folder of the run") from None
 
 
@@ -188,7 +188,7 @@ def _on_its_backbone(adapter: Adapter) -> Adapter:
         named = AdaptersOfClients.model_validate({"adapters": facts.method.params["adapters"]})
         name = named.adapter_of(facts.client or "") if facts.group is None else facts.group
         backbone = named.adapters[name].backbone
-    except (KeyError, ValidationError):
+    except KeyError, ValidationError:
         raise ConfigError("the adapter is for another backbone than its run, and does not say for which") from None
     return adapter.with_facts(backbone=with_fit(backbone or facts.backbone, facts.fit), backbone_fingerprint=own)
 
@@ -218,7 +218,7 @@ def personal_adapters(
             if (clients is None or client in clients) and not ref.key.startswith(OWN)
         }
         states = {client: of_method(unpack(blobs.get(ref))) for client, ref in stored.items()}
-    except (BlobError, StoreError, CodecError):
+    except BlobError, StoreError, CodecError:
         return {}  # the result may come from elsewhere, or its store may be empty by now
     return {client: _personal(adapter, client, state) for client, state in states.items() if state}
 

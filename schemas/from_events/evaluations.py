@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from quorate.schemas.causes import Stop
 from quorate.schemas.early_model import EarlyModel
@@ -32,8 +32,6 @@ from quorate.schemas.scores.class_scores import (
 from quorate.schemas.scores.histograms import ROC_CORNER
 from quorate.schemas.scores.thresholds import Decisions, ThresholdTest, decisions
 from quorate.schemas.scores.untested import SiteTest
-
-T = TypeVar("T")
 
 
 def mean(values: Collection[float]) -> float | None:
@@ -403,7 +401,7 @@ class Evaluations:
         )
 
 
-def _of_all(values: Mapping[str, T], owners: Collection[str]) -> dict[str, T]:
+def _of_all[T](values: Mapping[str, T], owners: Collection[str]) -> dict[str, T]:
     """The values of exactly these owners, or none: before and after must be about the same images."""
     return {owner: values[owner] for owner in owners} if all(owner in values for owner in owners) else {}
 

@@ -6,15 +6,13 @@ Seeds, stored data and JSON have ids. Output is shortened once, just before it i
 import re
 from collections.abc import Collection, Iterable, Mapping
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from pydantic import BaseModel
 
 from quorate.schemas.advice import edited
 from quorate.schemas.events import DescribedEvent, StartedEvent, first
 from quorate.schemas.run_records import Event
-
-T = TypeVar("T")
 
 _ID = re.compile(r"(?<![\w./-])[\w.-]+-0(?![\w/-]|\.\w)")
 """A whole word, and not part of a path or of a task's id."""
@@ -50,7 +48,7 @@ def owner_id(name: str, ids: Collection[str]) -> str:
     return f"{name}-0" if name not in ids and f"{name}-0" in ids and f"{name}-1" not in ids else name
 
 
-def shortened(value: T, names: Mapping[str, str]) -> T:
+def shortened[T](value: T, names: Mapping[str, str]) -> T:
     """Return a text, a record or a collection of them with short names in place of ids."""
 
     def short(part: Any) -> Any:

@@ -70,7 +70,7 @@ def decisions(
         fallback = edge_at(earlier.get(c, 0.5), classes)
         edges = [images.best_edge(score, classes) if all(images.above()) else fallback for images in choosing]
         is_kept = c in earlier and not all(choosing[0].above())
-        right, wrong = map(sum, zip(*map(Histogram.above, tested, edges), strict=True))
+        right, wrong = map(sum, zip(*map(Histogram.above, tested, edges, strict=True), strict=True))
         own, others = Histogram.total(tested).above()
         found.append(Decisions(earlier[c] if is_kept else probability(edges[0], classes), own, others, right, wrong))
     return found

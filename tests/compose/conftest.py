@@ -17,7 +17,7 @@ def fresh_clone() -> Iterator[None]:
     for probe in (("docker", "compose", "version"), ("docker", "info")):
         try:
             subprocess.run(probe, capture_output=True, timeout=60, check=True)
-        except (OSError, subprocess.SubprocessError):
+        except OSError, subprocess.SubprocessError:
             missing(f"`{' '.join(probe)}` fails: no Docker engine")
     for name in ("quorate", "schemas", "infra", "workers", "orchestrator", "experiments", "requirements"):
         shutil.copytree(ROOT / name, CLONE / name, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))

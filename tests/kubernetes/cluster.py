@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 import yaml
@@ -17,7 +17,6 @@ CHARTS = ROOT / "infra/deploy/charts"
 HANGS_S = 900
 OTHER_CLUSTERS = ("KUBE", "HELM_")
 """Variables with these prefixes can name another cluster, context, user or namespace."""
-Found = TypeVar("Found")
 
 
 def environment(kubeconfig: Path | str) -> dict[str, str]:
@@ -30,7 +29,7 @@ def check_kubeconfig(file: Path) -> None:
     """Refuse a file with several contexts, because its current one would choose the cluster."""
     try:
         contexts = [context["name"] for context in yaml.safe_load(file.read_text())["contexts"]]
-    except (OSError, ValueError, TypeError, KeyError, yaml.YAMLError):
+    except OSError, ValueError, TypeError, KeyError, yaml.YAMLError:
         raise pytest.UsageError(f"TEST_KUBECONFIG: {file} is not a readable kubeconfig") from None
     if len(contexts) != 1:
         cure = "kubectl config view --minify --flatten --context NAME >FILE"
@@ -43,7 +42,7 @@ def image_values() -> dict[str, Any]:
     return {"image": {"repository": repository, "tag": tag}}
 
 
-def eventually(fact: Callable[[], Found | None], what: str, within_s: float = HANGS_S) -> Found:
+def eventually[Found](fact: Callable[[], Found | None], what: str, within_s: float = HANGS_S) -> Found:
     """Return the first result of `fact` that is true."""
     until = time.monotonic() + within_s
     while not (found := fact()):

@@ -59,7 +59,7 @@ def federation(scene: Scene, method: str, legacy: tuple[str, ...] = (), **params
 
 def logistic_regression(owners: Owners) -> float:
     train = pooled(owners)
-    model = LogisticRegression(C=1e3, max_iter=500).fit(normalize(train.x).numpy(), train.y.numpy())
+    model = LogisticRegression(alpha=1e-3, max_iter=500).fit(normalize(train.x).numpy(), train.y.numpy())
     return fmean(model.score(normalize(test.x).numpy(), test.y.numpy()) for _, test in owners.values())
 
 

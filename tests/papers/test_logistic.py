@@ -86,7 +86,7 @@ def test_it_ends_at_the_pooled_logistic_regression_of_scikit_learn(class_weight)
     train, test = drawn(600, 2, shares=(4.0, 2, 1, 1)), drawn(500, 3)
     unit = functional.normalize(train.x).double()
     inverse_penalty = 1 / (0.3 * float(unit.var(dim=0, correction=0).sum()))
-    pooled = LogisticRegression(C=inverse_penalty, class_weight=class_weight, tol=1e-8, max_iter=5000)
+    pooled = LogisticRegression(alpha=1 / inverse_penalty, class_weight=class_weight, tol=1e-8, max_iter=5000)
     expected = pooled.fit(unit.numpy(), train.y.numpy()).predict_proba(functional.normalize(test.x).numpy())
     model = Federation(train, class_weight=class_weight, **ONE).run()
     assert abs(model(test.x).softmax(dim=1).numpy() - expected).max() < 0.01

@@ -73,7 +73,7 @@ def pooled(train, test, penalty):
     variances = torch.split(train.x.double().var(dim=0, correction=0), WIDTHS)
     standardised = (len(v) * v + VARIANCE_FLOOR * v.sum() for v in variances[1:])
     scale = (len(WIDTHS) * torch.cat([variances[0].sum().expand(DIM), *standardised])).rsqrt()
-    model = LogisticRegression(C=1 / penalty, tol=1e-9, max_iter=5000).fit((train.x * scale).numpy(), train.y.numpy())
+    model = LogisticRegression(alpha=penalty, tol=1e-9, max_iter=5000).fit((train.x * scale).numpy(), train.y.numpy())
     return torch.from_numpy(model.predict_proba((test.x * scale).numpy()))
 
 

@@ -79,7 +79,7 @@ def test_it_ends_at_the_pooled_regressions_on_the_known_labels(hidden, class_wei
     found = Trained(train, class_weight=class_weight, **ONE).odds().sigmoid()
     inverse_penalty = 1 / (0.3 * float(train.x.double().var(dim=0, correction=0).sum()))
     for label, y in enumerate(train.y.T):
-        pooled = LogisticRegression(C=inverse_penalty, class_weight=class_weight, tol=1e-8, max_iter=5000)
+        pooled = LogisticRegression(alpha=1 / inverse_penalty, class_weight=class_weight, tol=1e-8, max_iter=5000)
         pooled.fit(train.x[y != UNKNOWN].double().numpy(), y[y != UNKNOWN].numpy())
         assert abs(found[:, label].numpy() - pooled.predict_proba(drawn(300, 7).x.numpy())[:, 1]).max() < 0.02
 

@@ -67,7 +67,7 @@ def test_the_estimate_gives_encoder_and_embedding_their_true_gradients_in_any_ba
     loss = functional.cross_entropy(ZERO_SHOT(shared.decode(code, shared.detail(batch.x))), batch.y)
     true = torch.autograd.grad(loss, learnt, retain_graph=True)
     found = torch.autograd.grad(code, learnt, method.gradient(model, batch, code.detach(), torch.Generator()) / 10)
-    assert max(map(error, found, true)) < 1e-3
+    assert max(map(error, found, true, strict=True)) < 1e-3
 
 
 @pytest.mark.parametrize(("params", "each"), [({}, 2 * (6 + 2)), ({"estimator": "random", "directions": 5}, 5 + 1)])

@@ -42,7 +42,7 @@ def test_what_luck_brings_to_few_examples_is_played_by_hand() -> None:
     """An answer without a result, and one that comes after the last version."""
     engine = Engine()
     rounds = {"versions": 1, "in_flight": 2, "quorum": 1, "floor": 1, "refill": "at_arrival", "max_staleness": 2}
-    engine._begin(rounds, 3)
+    engine._begin(rounds | {"min_updates": 0}, 3)
     engine.steps(2)
     for how in ("no result", "well", "well"):
         queue = engine.world.bus.queue

@@ -120,7 +120,9 @@ def test_the_secret_of_a_site_splits_its_images_and_not_the_seed(tmp_path: Path,
         sent = site.bench.do(site.office.task("describe", "d")).outputs["description"]
         return str(Description.model_validate_json(site.office.blobs.get(sent)).clients)
 
-    assert split(1, 0) == split(1, 1) != split(2, 0)
+    first = split(1, 0)
+    assert first == split(1, 1)
+    assert any(split(secret, 0) != first for secret in range(2, 8))  # two secrets can give the same counts
 
 
 def test_sites_that_share_a_folder_have_their_own_answers_and_budgets(tmp_path: Path, images: Path) -> None:

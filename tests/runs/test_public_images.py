@@ -209,7 +209,9 @@ def test_with_sites_the_pool_distils_and_a_run_without_any_distillation_fails(tm
 
 
 def test_check_says_who_distils_with_sites_and_only_warns_of_a_folder_that_may_be_elsewhere():
-    Path("e.yaml").write_text("name: e\nsites: [a, b]\nmethod: fedmd\npublic: {name: folder, params: {root: gone}}")
+    Path("e.yaml").write_text(
+        "name: e\nsites: [a, b]\nmodel: tiny\nmethod: fedmd\npublic: {name: folder, params: {root: gone}}"
+    )
     said = command("check", "e.yaml")
     warnings = [line for line in said.stdout.splitlines() if line.startswith("# warning:")]
     assert said.exit_code == 0 and "pool" in said.stdout and any("gone" in line for line in warnings)

@@ -83,7 +83,7 @@ def test_a_label_is_learned_and_judged_only_where_it_is_known():
     scores = ridge.left_out_scores(x, y, units)
     assert torch.allclose(scores[:60, 1:2], ridge.left_out_scores(x[:60], y[:60, 1:2], units[:60]))
     found = [suspects.judged(scores.masked_fill(y < 0, value), y, has_several_labels=True) for value in (-5, 5)]
-    assert all(map(torch.equal, *found)) and not found[0][1][y < 0].any()
+    assert all(map(torch.equal, *found, strict=True)) and not found[0][1][y < 0].any()
 
 
 def test_no_matrix_grows_with_the_square_of_the_images(monkeypatch):

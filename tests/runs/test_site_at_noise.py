@@ -191,8 +191,8 @@ def test_workers_still_notice_other_data_and_another_private_folder(tmp_path, mo
     with claimed(first, "north", own, b"secret", tmp_path / "private"):
         with claimed(second, "north", copy, b"secret", tmp_path / "private"):
             pass
-        for data, private, said in ((other, "private", "other data"), (copy, "elsewhere", "another private folder")):
-            with pytest.raises(ConfigError, match=said), claimed(second, "north", data, b"secret", tmp_path / private):
+        for data, name, said in ((other, "private", "other data"), (copy, "elsewhere", "another private folder")):
+            with pytest.raises(ConfigError, match=said), claimed(second, "north", data, b"secret", tmp_path / name):
                 pass
 
 

@@ -5,7 +5,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 import redis
@@ -19,14 +18,13 @@ from quorate.infra.settings import Settings
 from quorate.infra.sites.gateway import haproxy
 from quorate.schemas.errors import ConfigError
 
-T = TypeVar("T")
 HANGS_S = 300.0
 """What has not happened by then hangs. This is far beyond what a busy machine needs, and no claim about speed."""
 GUEST = "guest"
 """A user of the S3, with the same secret, who may look into the bucket `elsewhere` and do nothing else."""
 
 
-def needed(program: T | None, name: str) -> T:
+def needed[T](program: T | None, name: str) -> T:
     """The program, or a skip; a failure where CI=true."""
     if program is None and os.environ.get("CI") == "true":
         pytest.fail(f"{name} is missing, and CI must not skip")

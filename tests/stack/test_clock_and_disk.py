@@ -21,7 +21,7 @@ JUMPS = ("+3600", "-3600", "+0")
 SLEEP = """import select, time
 time.sleep = lambda seconds: select.select([], [], [], seconds) and None
 """
-"""libfaketime 0.9 refuses the sleep of Python 3.11 (until a monotonic moment), so the processes sleep another way."""
+"""libfaketime 0.9 refuses Python's sleep (until a monotonic moment), so the processes sleep another way."""
 
 
 class Clock:

@@ -65,7 +65,7 @@ def git(folder: Path, *arguments: str) -> str:
     """What git prints, or nothing if it fails or is missing."""
     try:
         return subprocess.check_output(["git", *arguments], cwd=folder, text=True, stderr=subprocess.DEVNULL)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return ""
 
 

@@ -327,7 +327,7 @@ class Engine(RuleBasedStateMachine):
         try:
             for _ in range(times):
                 ghost.step()
-        except (AggregationError, LeaseLost, QuorumError, StoreError):
+        except AggregationError, LeaseLost, QuorumError, StoreError:
             SEEN["ghost gone"] += 1
 
     @precondition(lambda self: not self.ended and self.loop is not None and self.ghost is None)

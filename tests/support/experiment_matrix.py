@@ -102,7 +102,7 @@ def resolved_with_outcome(file, overrides=()):
         found = resolve_file(file, overrides)
         experiment = plan(found.experiment).experiment
         sent = Setting.model_validate(portable(Setting(experiment=experiment).model_dump(mode="json"))).experiment
-    except (ConfigError, ValidationError):  # the second is the refusal of a worker
+    except ConfigError, ValidationError:  # the second is the refusal of a worker
         return None, None
     return found, {
         "values": portable(experiment.model_dump(mode="json")),

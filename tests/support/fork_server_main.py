@@ -4,7 +4,6 @@ A request is one byte on standard input with three files: a socket for the job a
 """
 
 import atexit
-import ctypes
 import gc
 import importlib
 import json
@@ -81,11 +80,10 @@ def supervise(channel: int, out: int, err: int) -> dict[str, Any]:
 
 
 def enter_namespaces(pid: int) -> None:
-    """Share the network and the mounts of a process. Python 3.11 has no `os.setns`."""
+    """Share the network and the mounts of a process."""
     for kind in ("net", "mnt"):
         with open(f"/proc/{pid}/ns/{kind}", "rb") as namespace:
-            if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
-                raise OSError(ctypes.get_errno(), f"cannot enter {namespace.name}")
+            os.setns(namespace)
 
 
 def execute(argv: list[str], cwd: str, env: dict[str, str]) -> int:

@@ -21,7 +21,6 @@ from tests.support.sources import ROOT
 def unpack(name, folder, only=("",)):
     """Unpack the files of a sample whose names begin with one of `only`."""
     with tarfile.open(ROOT / "tests/releases" / name) as sample:
-        sample.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have none
         sample.extractall(folder, (member for member in sample if member.name.startswith(only)))
 
 

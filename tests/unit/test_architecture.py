@@ -226,10 +226,9 @@ def synchronous(module: str, source: str) -> list[str]:
 
 
 def unreadable_is_not_absent(module: str, source: str) -> list[str]:
-    """Methods of `Path` that differ between Pythons. Use `infra.disk.file_status`, or `os.path` to ignore errors."""
-    source = source.replace("Path(__file__).resolve()", "")  # in an export's script, which cannot import Quorate
+    """Methods of `Path` that hide errors. Use `infra.disk.file_status`, or `os.path` to ignore errors."""
     calls = re.finditer(
-        r"(?<!job)(?<!self)(?<!entry)\.(exists|is_dir|is_file|resolve)\(\)|Path\.(exists|is_dir|is_file)", source
+        r"(?<!job)(?<!self)(?<!entry)\.(exists|is_dir|is_file)\(\)|Path\.(exists|is_dir|is_file)", source
     )
     return [call[0] for call in calls]  # a job of the service and an entry of `os.scandir` are not paths
 

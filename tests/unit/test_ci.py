@@ -26,6 +26,7 @@ LATER = {"test-published", "test-slow", "test-stack", "test-faults", "test-lowes
 def run_ci(folder, fails="", hangs=""):
     """The exit status, the output, and the targets that were begun. It returns once every process has ended."""
     shutil.copytree(ROOT / ".ci", folder / ".ci")
+    shutil.copy(ROOT / ".python-version", folder)
     (programs := folder / "bin").mkdir()
     for name, script in (dict.fromkeys(PRESENT, "true") | {"micromamba": "false", "make": MAKE}).items():
         (programs / name).write_text(f"#!/bin/sh\n{script}\n")

@@ -107,7 +107,7 @@ def test_if_the_program_is_killed_its_processes_end(photo: Path) -> None:
     def has_ended() -> bool:
         try:
             return not own.read_bytes()  # ended, though perhaps not waited for
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return True
 
     eventually(has_ended, "the decoding process ends")

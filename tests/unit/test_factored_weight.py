@@ -38,6 +38,7 @@ def masked(attention: Attention) -> Attention:
         (nn.Linear(6, 5, bias=False), "weight", (3, 6)),
         (nn.Conv2d(2, 5, (3, 2), stride=2, padding=1, dilation=(1, 2)), "weight", (3, 2, 9, 8)),
         (Attention(6, 2, batch_first=True), "in_proj_weight", (3, 4, 6)),
+        (open_clip.transformer.ResidualAttentionBlock(6, 2), "attn.in_proj_weight", (3, 4, 6)),
         (Attention(6, 2), "out_proj.weight", (3, 4, 6)),
         (masked(Attention(6, 2)), "in_proj_weight", (3, 4, 6)),
         (Transposed(6, 5), "weight", (3, 6)),

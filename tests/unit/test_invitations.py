@@ -101,9 +101,7 @@ def test_the_users_certificate_needs_its_key_and_its_ca(tmp_path: Path) -> None:
             check(*arguments)
 
 
-def test_a_ca_that_python_3_13_refuses_is_refused_on_every_python(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_ca_that_a_site_would_refuse_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     add = x509.CertificateBuilder.add_extension
 
     def without_key_usage(builder: x509.CertificateBuilder, extension: object, critical: bool) -> object:
@@ -112,7 +110,7 @@ def test_a_ca_that_python_3_13_refuses_is_refused_on_every_python(
     monkeypatch.setattr(x509.CertificateBuilder, "add_extension", without_key_usage)
     pem, ca = private_certificate(tmp_path / "ca", "hub.example")
     write_whole(tmp_path / "server", pem)
-    with pytest.raises(ConfigError, match=r"Python 3\.13 or newer would not trust.*key usage.*keyUsage"):
+    with pytest.raises(ConfigError, match=r"sites would not trust.*key usage.*keyUsage"):
         check_certificate(tmp_path / "server", "hub.example", ca)
 
 

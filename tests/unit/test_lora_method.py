@@ -10,14 +10,12 @@ import numpy as np
 import pytest
 import torch
 from torch.nn import functional
-from torch.utils._python_dispatch import TorchDispatchMode
 
 from quorate.api import training_time
 from quorate.api.functions import read
 from quorate.data.encoding import tensor_cache
 from quorate.data.splitting.owners import owners_of, read_images
 from quorate.discovery.show.new_experiment import common_texts
-from quorate.learning.adapters._image_tower import with_faster_attention
 from quorate.learning.linear.frozen_probe import PENALTY, Probe
 from quorate.learning.method import Examples
 from quorate.learning.methods.lora import WEIGHT, FederatedLora, lr_factor
@@ -185,21 +183,6 @@ def test_the_time_left_follows_the_last_rounds_and_counts_down():
 def test_fast_attention_is_on_unless_the_file_turns_it_off():
     assert resolved().method.params == {"fast_attention": True}
     assert not plan(resolved(method={"name": "lora", "params": {"fast_attention": False}})).method.params.fast_attention
-
-
-def test_frozen_attention_makes_one_product_for_all_tokens():
-    layer = torch.nn.MultiheadAttention(8, 2, batch_first=True).requires_grad_(False)
-    x, seen = torch.randn(3, 5, 8, requires_grad=True), []
-
-    class Recording(TorchDispatchMode):
-        def __torch_dispatch__(self, function, types, args=(), kwargs=None):
-            seen.append(str(function))
-            return function(*args, **(kwargs or {}))
-
-    with Recording():
-        found, _ = with_faster_attention(layer)(x, x, x, need_weights=False)
-    torch.testing.assert_close(found, layer(x, x, x, need_weights=False)[0])
-    assert seen.count("aten.addmm.default") == 2
 
 
 def test_the_live_page_shows_the_time_left():

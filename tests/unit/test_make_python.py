@@ -60,18 +60,18 @@ def checkout(tmp_path: Path) -> Checkout:
     return Checkout(tmp_path)
 
 
-@pytest.mark.parametrize(("change", "taken"), [(TOO_NEW, "python3.13"), (DEBIAN, "python3.13"), ("pass", "python3")])
+@pytest.mark.parametrize(("change", "taken"), [(TOO_NEW, "python3.14"), (DEBIAN, "python3.14"), ("pass", "python3")])
 def test_the_first_usable_python_is_taken(checkout: Checkout, change: str, taken: str) -> None:
     checkout.add_python("bin/python3", change)
-    checkout.add_python("bin/python3.13")
+    checkout.add_python("bin/python3.14")
     assert f" {taken} -m venv" in checkout.make("--dry-run", "install")
 
 
 @pytest.mark.parametrize(
     ("change", "said"),
     [
-        (TOO_NEW, "it is Python 3.15, and the pinned libraries need 3.11 to 3.14; install"),
-        ("sys.version_info = (3, 10, 9)", "it is Python 3.10"),
+        (TOO_NEW, "it is Python 3.15, and the pinned libraries need 3.14; install"),
+        ("sys.version_info = (3, 13, 9)", "it is Python 3.13"),
         ("sys.exit(1)", "does not start"),
         (DEBIAN, f"apt install python3.{sys.version_info.minor}-venv"),
         ("import sysconfig; sysconfig.get_config_vars()['Py_GIL_DISABLED'] = 1", "free-threaded"),

@@ -43,7 +43,7 @@ def test_the_solver_finds_the_model_of_scikit_learn(images, several_labels):
     scores = fit_alone(Examples(train.x, y), Examples(train.x[:0], y[:0]), NO_TEXTS).head(train.x)
     x = functional.normalize(train.x) - functional.normalize(train.x).mean(dim=0)
     x = functional.pad(x / x.square().sum(dim=1).mean().sqrt(), (0, 1), value=own_model.BIAS_INPUT).double()
-    reference = LogisticRegression(C=1 / own_model.CANDIDATES[0][0], fit_intercept=False, tol=1e-8, max_iter=999)
+    reference = LogisticRegression(alpha=own_model.CANDIDATES[0][0], fit_intercept=False, tol=1e-8, max_iter=999)
     expected = reference.fit(x, y[:, 1] if several_labels else y).predict_proba(x)[:, 1]
     found = scores.sigmoid() if several_labels else scores.softmax(dim=1)
     assert found[:, 1].numpy() == pytest.approx(expected, abs=0.02)

@@ -17,8 +17,8 @@ WITHOUT_UNIX = """
 import asyncio, gc, os, shutil, signal, subprocess, sys
 import filelock, psutil  # they have their own code for Windows
 gc.disable()  # collections would slow the imports down
-# As on Windows. The other way of rmtree needs O_NONBLOCK; the second name is that of Python 3.13.
-shutil._use_fd_functions, shutil._rmtree_impl = False, shutil._rmtree_unsafe
+# As on Windows. The other way of rmtree needs O_NONBLOCK.
+shutil._rmtree_impl = shutil._rmtree_unsafe
 sys.modules["fcntl"] = sys.modules["resource"] = None
 del os.O_NONBLOCK, os.O_CLOEXEC, signal.SIGHUP
 from quorate.cli.app import quorate

@@ -3,6 +3,7 @@
 import math
 import time
 from dataclasses import dataclass
+from typing import Any
 
 from quorate.compute.tensors import Tensors
 from quorate.data.encoding.lazy_images import images_used
@@ -40,7 +41,8 @@ class Ready:
             return label
         policy = site.data.policy if site else None
         allowed = listed_for_training(experiment.model_dump(mode="json"), policy, update.metrics)
-        return Label(**{"encodes": 0} | listed_fields(label, allowed))
+        fields: dict[str, Any] = {"encodes": 0} | listed_fields(label, allowed)
+        return Label(**fields)
 
 
 def result_of(client: str, label: Label, update: BlobRef, payload_bytes: int) -> ClientResult:

@@ -216,7 +216,7 @@ class ClientTask(TaskInputs):
         """Read what a client trains on. Raises DataError."""
         owners = self._training_owners(slot)
         parts = [owner.parts for owner in owners]
-        train, val, encodes = zip(*map(self._split_examples, owners, parts), strict=True)
+        train, val, encodes = zip(*map(self._split_examples, owners, parts, strict=True), strict=True)
         private, metrics = self.read_private(slot)
         groups = training_groups(self.setting.experiment, owners[0])
         client = Client(

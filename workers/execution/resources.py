@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import cast
 from weakref import WeakKeyDictionary
 
 import numpy as np
@@ -50,9 +50,6 @@ from quorate.workers.execution.site import Site
 from quorate.workers.execution.targets import encode_captions, mean_rows, targets
 from quorate.workers.governance import refusals
 from quorate.workers.privacy.weak_units import Promise, WeakUnits
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 MAX_LOGGED = 100
 """File names in one line of the log, at most."""
@@ -386,7 +383,7 @@ def _class_indices(owner: Owner, setting: Setting) -> torch.Tensor:
     return torch.from_numpy(table[owner.images.labels])
 
 
-def _cached(cache: dict[K, V], key: K, make: Callable[[], V]) -> V:
+def _cached[K, V](cache: dict[K, V], key: K, make: Callable[[], V]) -> V:
     if key not in cache:
         value = make()
         while len(cache) >= MAX_CACHED:

@@ -52,6 +52,7 @@ from quorate.schemas.messages import (
     BlobRef,
     ClientResult,
     ClientSlot,
+    Description,
     Manifest,
     Task,
     TaskFailure,
@@ -82,7 +83,6 @@ from quorate.workers.execution.withdrawal import Withdrawal
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.run_states import is_running
 from quorate.workers.governance.site_file import own_model_hint
-from quorate.workers.governance.withheld_scores import Message
 
 log = structlog.get_logger()
 
@@ -293,7 +293,7 @@ class Worker:
         listener = within_deadline(self._blobs.started, task.deadline_s)
         return reporting_to(listener) if self.site or self.shared else contextlib.nullcontext()
 
-    def _allowed(self, message: Message) -> Message:
+    def _allowed[Message: (Description, Manifest, TaskFailure)](self, message: Message) -> Message:
         return self._gate.allowed_part(message) if self._gate else message
 
     def _failure(self, task: Task | TaskReference, cause: Exception) -> TaskFailure:

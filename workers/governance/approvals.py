@@ -141,7 +141,7 @@ class Approvals:
 def _read(path: Path) -> ApprovalRequest:
     try:
         return ApprovalRequest.model_validate_json(read_whole(path, LARGEST))
-    except (OSError, ValidationError):
+    except OSError, ValidationError:
         start = path.stem[:SHOWN]
         hint = f"delete it and any {start}*.approved or {start}*.refused beside it; the next task asks you again"
         raise ConfigError(f"{path} cannot be read", hint=hint) from None

@@ -8,7 +8,6 @@ from typing import Self, get_args
 
 from pydantic import model_validator
 
-from quorate.infra.disk.file_status import resolve
 from quorate.schemas.base import Frozen
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.migrations import last_start
@@ -52,8 +51,8 @@ class Demands(Frozen):
     @classmethod
     def of(cls, site: SiteData, folder: Path) -> Self:
         """Return those of the site whose file is in this folder. Raises LedgerError."""
-        private = resolve(site.private)
-        folder = resolve(folder)
+        private = site.private.resolve()
+        folder = folder.resolve()
         level = site.policy.level
         shares = site.policy.share_own_model and level == "none"
         enrolment = site.key_holder

@@ -19,7 +19,7 @@ from quorate.infra.state_store.stream import Author, Entry, StreamWriter
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ApprovalPending, Refused
 from quorate.schemas.experiment import Experiment, Setting, SiteData
-from quorate.schemas.messages import Header, Task
+from quorate.schemas.messages import Description, Header, Manifest, Task, TaskFailure
 from quorate.schemas.privacy import MaskedSum
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.schemas.site_records import NOWHERE, Sent, SentRecord
@@ -28,7 +28,7 @@ from quorate.workers.governance.approvals import SHOWN, Approvals, as_agreed, ex
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.masks import MaskedSums
 from quorate.workers.governance.spending import RunKey, RunSpending
-from quorate.workers.governance.withheld_scores import Message, allowed_message
+from quorate.workers.governance.withheld_scores import allowed_message
 
 if TYPE_CHECKING:
     from quorate.data.splitting.owners import Owner
@@ -129,7 +129,7 @@ class Gate:
         """Likewise charge a failure to encode or mask an answer. Its numbers are on record, so it counts once."""
         self._unpaid = self._charge(self._question)
 
-    def allowed_part(self, message: Message) -> Message:
+    def allowed_part[Message: (Description, Manifest, TaskFailure)](self, message: Message) -> Message:
         """The part of a message about the current task that may leave."""
         experiment = self._admitted.model_dump(mode="json") if self._admitted else {}
         is_training = self._facts.get("kind") == "train"

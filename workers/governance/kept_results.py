@@ -8,7 +8,6 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 from pydantic import ValidationError
 
@@ -35,10 +34,7 @@ MODEL, PRIVATE, PERSONAL = "model/", "private/{}/", "personal/{}/"
 """Prefixes of the tensors in a file: the group's model, and a client's private state and personal model."""
 
 
-T = TypeVar("T")
-
-
-def worth_keeping(method: str, tensors: Mapping[str, T]) -> dict[str, T]:
+def worth_keeping[T](method: str, tensors: Mapping[str, T]) -> dict[str, T]:
     """Return those tensors of a file that predict. A method from outside may have personal models without saying so."""
     uses_state = ":" in method or profile_of(method).has_personal_models
     needed = for_predicting(method, tensors)
@@ -142,5 +138,5 @@ def _contradicts(old: KeptEvaluation, new: KeptEvaluation) -> bool:
 def _read(file: Path) -> KeptEvaluation:
     try:
         return KeptEvaluation.model_validate_json(read_metadata(file)[FACTS])
-    except (OSError, CodecError, KeyError, ValidationError):
+    except OSError, CodecError, KeyError, ValidationError:
         raise ConfigError(f"{file} is damaged", hint="delete it to use an earlier version") from None

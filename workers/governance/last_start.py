@@ -46,7 +46,7 @@ class LastStart:
         """Return each way in which the site protects less than its owner has last accepted."""
         try:
             starts = self._read()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return ["the record of that start is damaged, so check that the policy and the ledger are whole"]
         return _changes(starts, Demands.of(site, self._folder))
 

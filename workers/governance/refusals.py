@@ -185,7 +185,7 @@ def _backbones(experiment: Experiment) -> Iterator[Choice]:
         try:
             named = adapted["backbone"]
             yield Choice.model_validate({"name": named} if isinstance(named, str) else named)
-        except (KeyError, TypeError, ValidationError):
+        except KeyError, TypeError, ValidationError:
             continue
 
 

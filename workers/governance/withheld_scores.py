@@ -5,7 +5,6 @@ single cell is left out: the other figures would then be wrong, or would give it
 """
 
 from collections.abc import Iterable, Iterator
-from typing import TypeVar
 
 from quorate.schemas import disclosure
 from quorate.schemas.disclosure import MOST_REVEALING, Disclosure, ExperimentJson, listed, listed_part
@@ -17,15 +16,13 @@ from quorate.schemas.scores.class_scores import Predictions, _by_number, _units
 from quorate.schemas.scores.ranking import AUC
 from quorate.schemas.scores.retrieval import LONG_CAPTIONS
 
-Message = TypeVar("Message", Description, Manifest, TaskFailure)
-
 PER_CLASS = ("predictions", "zero_shot_predictions", "personal_predictions", "validation_predictions")
 RARE_CLASSES = tuple(disclosure.RARE.fields["metrics"].split())
 WITHHELD = "per_class_withheld"
 """The metric that tells the run whose images its scores per class do not cover."""
 
 
-def allowed_message(
+def allowed_message[Message: (Description, Manifest, TaskFailure)](
     message: Message, policy: Policy, experiment: ExperimentJson, *, is_training: bool, of_method: Iterable[str] = ()
 ) -> Message:
     """The message as it may leave. is_training: it is about a task of that kind. of_method: its updates' metrics."""
@@ -45,7 +42,7 @@ def allowed_message(
     )
 
 
-def _with_noisy_counts_only(message: Message) -> Message:
+def _with_noisy_counts_only[Message: (Description, Manifest, TaskFailure)](message: Message) -> Message:
     """Not even the id of a personal model leaves, because the images decide whether there is one."""
     if not isinstance(message, Manifest):
         return message

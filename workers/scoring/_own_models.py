@@ -48,4 +48,4 @@ def receive(ref: Ref, classes: int, width: int, blobs: BlobClient) -> list[Head]
     except (BlobMissing, BlobCorrupt, CodecError, ConnectionTooSlow) as e:
         log.warning("another owner's model is left out", key=ref.blob.key, error=e.message)
         return None
-    return list(map(Head, tensors["weight"], tensors["bias"]))
+    return list(map(Head, tensors["weight"], tensors["bias"], strict=True))

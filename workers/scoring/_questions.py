@@ -12,7 +12,6 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from random import Random
-from typing import TypeVar
 
 from quorate.compute.lasting_threads import side_by_side
 from quorate.learning.linear.own_model import Head, OutOfTime
@@ -24,8 +23,6 @@ from quorate.workers.execution.task_inputs import TaskInputs
 from quorate.workers.scoring import _own_models
 from quorate.workers.scoring.alone import Alone, Comparison, compare
 from quorate.workers.scoring.owner_scores import Evaluation
-
-T = TypeVar("T")
 
 
 class Questions:
@@ -152,7 +149,7 @@ class Questions:
         return math.inf if self.inputs.blobs.files else self.inputs.blobs.retry_until
 
 
-def _in_time(fit: Callable[[], T]) -> T | None:
+def _in_time[T](fit: Callable[[], T]) -> T | None:
     try:
         return fit()
     except OutOfTime:

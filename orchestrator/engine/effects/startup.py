@@ -103,7 +103,7 @@ class Startup(Effects):
         put_once(blobs, key, str(this_attempt).encode())
         try:
             return min(this_attempt, float(blobs.read(key, limit=100)))
-        except (BlobCorrupt, BlobMissing, ValueError):  # only the reported time depends on it
+        except BlobCorrupt, BlobMissing, ValueError:  # only the reported time depends on it
             return this_attempt
 
     def _replan(self, plan: Plan) -> Iterator[Action]:

@@ -94,7 +94,7 @@ def _mapping(path: Path) -> dict[str, Any]:
         mapping = (
             json.loads(read_whole(path, LARGEST), object_pairs_hook=once) if path.suffix.lower() == ".json" else None
         )
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         mapping = None  # the YAML reader reports what is wrong
     return mapping if isinstance(mapping, dict) else read_mapping(path)
 

@@ -13,7 +13,6 @@ from quorate.data.splitting.owner_names import safe_name
 from quorate.discovery.decision import decide
 from quorate.discovery.reading import Choices
 from quorate.infra import settings
-from quorate.infra.disk.file_status import resolve
 from quorate.infra.terminal.formatting import listed, path_text, print_note
 from quorate.pixels.folder_walk import SYSTEM_FILES
 from quorate.schemas.advice import joined
@@ -55,7 +54,7 @@ def find_owners(data: Path, on_host: str) -> list[OwnerFolder]:
 def _folders(data: Path, on_host: str) -> Iterator[OwnerFolder]:
     for path in sorted(data.iterdir()):
         shown = path_text(Path(on_host, path.name))
-        is_visible = not path.is_symlink() or resolve(path).is_relative_to(resolve(data))
+        is_visible = not path.is_symlink() or path.resolve().is_relative_to(data.resolve())
         if SYSTEM_FILES.fullmatch(path.name):
             continue
         if is_visible and not os.path.isdir(path):

@@ -65,7 +65,8 @@ class Folder(Plugin):
         def recipe(self) -> Recipe:
             """How these parameters read the images. Raises ValueError."""
             values = {name: getattr(self, name) for name in Folder.Params.model_fields}
-            return Recipe(**values | {"roles": parse_roles(self.roles, self.tables)})
+            values["roles"] = parse_roles(self.roles, self.tables)
+            return Recipe(**values)
 
         @model_validator(mode="after")
         def _check_patterns(self) -> Self:

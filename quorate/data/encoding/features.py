@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from itertools import chain, islice
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import cast
 
 import numpy as np
 import torch
@@ -65,7 +65,6 @@ FEW_CORES = 2
 Decode = Callable[[Iterable[str], Iterable[Path]], Iterator[torch.Tensor | DataError]]
 """From keys and their files to pixels, float32 (3, H, W), or to why there are none, in this order."""
 
-T = TypeVar("T")
 
 Keys = Callable[[Sequence[Path]], Iterable[str]]
 
@@ -373,7 +372,7 @@ def counted(paths: Iterable[Path]) -> tuple[Iterable[Path], int]:
     return chain(first, rest), len(first)
 
 
-def or_error(work: Callable[..., T], *args: object) -> T | DataError:
+def or_error[T](work: Callable[..., T], *args: object) -> T | DataError:
     """The result of the work, or its DataError without the frames, which hold the content of a file."""
     try:
         return work(*args)

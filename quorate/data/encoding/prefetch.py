@@ -4,14 +4,11 @@ import contextvars
 import threading
 from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 import torch
 
 from quorate.compute.lasting_threads import run_all, use_torch_threads
 from quorate.infra.cores import usable_cores
-
-T = TypeVar("T")
 
 MAX_DECODERS = 16
 """Most threads that read and decode. Each may hold one decoded image."""
@@ -20,7 +17,7 @@ MAX_CALLERS = 256
 """Most threads in `run_to_end` at the same time; others wait. A thread is started only if none is idle."""
 
 
-def prefetch(items: Iterator[T], *, threaded: bool = True) -> Generator[T]:
+def prefetch[T](items: Iterator[T], *, threaded: bool = True) -> Generator[T]:
     """The items in order. If threaded, another thread computes each one while the one before it is used.
 
     An exception of the iterator is raised in its place in the order.
@@ -48,7 +45,7 @@ def prefetch(items: Iterator[T], *, threaded: bool = True) -> Generator[T]:
         set_threads(get_threads())
 
 
-def run_to_end(work: Callable[[], T]) -> T:
+def run_to_end[T](work: Callable[[], T]) -> T:
     """The result of `work`, which runs to its end even if a deadline interrupts the calling thread."""
     threads, context = torch.get_num_threads(), contextvars.copy_context()
 

@@ -46,7 +46,7 @@ def _has_stored_pixels(path: Path, content_digest: str) -> bool:
                 return digest(data) == content_digest
             stored = stored_features.encoded_pixels(image).tobytes()
         return digest(data) == content_digest and stored == image_files.decode(path, data).tobytes()
-    except (DataError, ValueError, OSError):
+    except DataError, ValueError, OSError:
         return False  # the error is reported when the image is encoded
 
 

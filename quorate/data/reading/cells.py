@@ -171,7 +171,7 @@ def parse_list(cell: str) -> list[str] | None:
         if isinstance(items, list) and all(type(item) in (str, int) for item in items):
             # JSON writes an emoji as two surrogates.
             return [str(item).encode("utf-16", "surrogatepass").decode("utf-16").strip() for item in items]
-    except (ValueError, TypeError, SyntaxError, MemoryError, RecursionError):
+    except ValueError, TypeError, SyntaxError, MemoryError, RecursionError:
         pass
     return None
 

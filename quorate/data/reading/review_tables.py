@@ -191,6 +191,6 @@ def _read_record(table: Path) -> SourceRecord | None:
         return SourceRecord.model_validate_json(read_whole(record_file(table), LARGEST))
     except FileNotFoundError:
         return None
-    except (OSError, ValidationError):
+    except OSError, ValidationError:
         hint = f"restore it, or delete it: every label in {table.name} then counts"
         raise DataError(f"cannot read {record_file(table)}", hint=hint) from None

@@ -8,7 +8,6 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Generic, TypeVar
 
 import numpy as np
 
@@ -28,7 +27,6 @@ Stratum = tuple[str, int | None]
 """The images of an owner: those of one label, or all."""
 Sizes = Counter[Stratum]
 
-P = TypeVar("P", bound=Hashable)
 """A part, or a fold."""
 
 GROUP = " group "
@@ -123,7 +121,7 @@ def _moved(parts: Parts, targets: Sequence[Part | None], movable: Mapping[Part, 
     return Parts(*(np.array(sorted(moved[part]), dtype=np.int64) for part in PARTS))
 
 
-def deal(
+def deal[P: Hashable](
     sizes: Mapping[str, Sizes], fixed: Mapping[str, P], shares: Mapping[P, float], generator: np.random.Generator,
     *, fills_gaps: bool = True,
 ) -> dict[str, P]:  # fmt: skip
@@ -147,7 +145,7 @@ def deal(
     return dealt
 
 
-class _Tally(Generic[P]):
+class _Tally[P: Hashable]:
     """How many images of each stratum the parts have so far."""
 
     def __init__(self, sizes: Mapping[str, Sizes], shares: Mapping[P, float]) -> None:

@@ -175,9 +175,9 @@ class SiteRecords:
     def _read(self, run: str, ending: str = RECORD) -> SplitRecord | None:
         try:
             return SplitRecord.model_validate_json(read_whole(self._path(run, ending), LARGEST))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
-        except (OSError, ValidationError):
+        except OSError, ValidationError:
             hint = f"restore {run}{ending} in .splits of the site's private folder, or delete it"
             raise ConfigError(f"the record of the split of run {run} cannot be read", hint=hint) from None
 

@@ -8,14 +8,11 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
-from typing import TypeVar
 
 from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.part_names import PART_NAME, part_named
 from quorate.data.reading.path_patterns import literal
 from quorate.data.reading.patients import patient_of
-
-T = TypeVar("T")
 
 STORAGE_WORDS = r"images?|imgs?|pics?|pictures|photos|files|data|scans|dicom|dcm|jpe?g|png|tiff?|raw|batch|chunk"
 STORAGE = re.compile(rf"({STORAGE_WORDS})|(.*[ _-])?({STORAGE_WORDS})([ _-]?(part|batch))?[ _-]?\d+", re.IGNORECASE)
@@ -156,5 +153,5 @@ def layout_of(levels: Sequence[Level], roles: dict[int, str], name: str = "*") -
     return "/".join([*(fields.get(i) or level.pattern or "*" for i, level in enumerate(levels)), name])
 
 
-def _spread(items: Sequence[T]) -> Sequence[T]:
+def _spread[T](items: Sequence[T]) -> Sequence[T]:
     return items[:: -(-len(items) // SAMPLE)]

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field, replace
 from itertools import dropwhile, filterfalse, islice, takewhile
 from pathlib import Path
 from posixpath import dirname
-from typing import TypeVar
 
 from quorate.data.reading.caption_files import caption_table
 from quorate.data.reading.image_index import ImageIndex
@@ -17,8 +16,6 @@ from quorate.infra.formats.tables import WITH_SPACES, Fit, Table, open_table, wi
 from quorate.infra.formats.workbooks import SAVE_FORMULAS, UNSAVED
 from quorate.schemas.errors import DataError
 from quorate.schemas.validation_errors import shorten, suggestion
-
-T = TypeVar("T")
 
 PATH_NAMES = (re.compile("path|file|image|img|photo|picture"), re.compile("name|id"))
 """Words in the name of the column with the images, the likeliest first."""
@@ -224,6 +221,6 @@ def _images(sheet: Sheet, column: int, index: ImageIndex) -> list[str]:
     return [next(iter(index.named(cell)), "") if cell else "" for cell in cells]
 
 
-def sample(items: Sequence[T], most: int = SAMPLED_NAMES) -> Sequence[T]:
+def sample[T](items: Sequence[T], most: int = SAMPLED_NAMES) -> Sequence[T]:
     """Some of the items, evenly spread."""
     return items[:: len(items) // most + 1]

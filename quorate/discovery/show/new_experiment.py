@@ -30,7 +30,7 @@ from quorate.discovery.show.confirmation import Confirmation
 from quorate.discovery.show.private_run import PrivateRun, is_one_clipped_sum, training_owners
 from quorate.discovery.show.public_folder import public_lines, public_text, without_public
 from quorate.infra import settings
-from quorate.infra.disk.file_status import is_dir, resolve
+from quorate.infra.disk.file_status import is_dir
 from quorate.infra.formats.yaml_files import Document
 from quorate.infra.plugins import load
 from quorate.infra.terminal.formatting import counted, listed
@@ -247,7 +247,7 @@ def _classes_or_patients(decision: Decision) -> DoubtfulReading:
 
 def run_name(folder: Path) -> str:
     """The name of a folder, or of a table without its extension, as the name of an experiment."""
-    name = resolve(folder).name if is_dir(folder) else resolve(folder).stem
+    name = folder.resolve().name if is_dir(folder) else folder.resolve().stem
     return re.sub(r"[^a-zA-Z0-9_.-]+", "-", name).strip("-_.")[:40] or "mine"
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from quorate.data.public_images import public_warnings, read_public, require_enough
 from quorate.discovery.reading import Choices
 from quorate.infra import settings
-from quorate.infra.disk.file_status import is_dir, resolve
+from quorate.infra.disk.file_status import is_dir
 from quorate.infra.terminal.formatting import counted
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError
@@ -35,8 +35,8 @@ def without_public(choices: Choices, images: Path, public: Path, what: str = "th
     """Exclude images of no owner if they are among the owners', where they would become a class. Raises ConfigError."""
     if not is_dir(images):
         return choices
-    outer = resolve(images)
-    inner = resolve(public)
+    outer = images.resolve()
+    inner = public.resolve()
     hint = "keep its images in a folder of their own"
     if outer.is_relative_to(inner):
         raise ConfigError(f"{what} {public} contains the owners' images", hint=hint)

@@ -44,8 +44,8 @@ class FactoredWeight(torch.Tensor):
             return _LAYERS[func](*args)
         if func in _FACTS:
             return func(args[0].weight)
-        if func is functional.multi_head_attention_forward and _is_plain(*args, **(kwargs or {})):
-            return _attention(*args), None
+        if func is torch.Tensor.chunk and kwargs == {"dim": 0}:  # open_clip's attention splits its three projections
+            return _chunks(*args)
         return func(*map(_whole, args), **{name: _whole(value) for name, value in (kwargs or {}).items()})
 
 
@@ -68,24 +68,9 @@ def _conv2d(x: torch.Tensor, weight: FactoredWeight, bias: torch.Tensor | None =
     return functional.conv2d(x, weight.weight, bias, *how) + functional.conv2d(low, weight.up[:, :, None, None])
 
 
-def _is_plain(query: torch.Tensor, key: torch.Tensor, value: torch.Tensor, *args: Any, **options: Any) -> bool:
-    """Whether this is attention of a batch to itself, without masks, dropout and the like. See torch for the rest."""
-    *_, bias_k, _, add_zeros, dropout, _, _ = args
-    unusual = [name for name, value in options.items() if value is not None and value is not False]
-    return (
-        query is key is value and query.dim() == 3 and bias_k is None and not add_zeros and not dropout
-        and set(unusual) <= {"training", "average_attn_weights"}
-    )  # fmt: skip
-
-
-def _attention(x: torch.Tensor, *args: Any) -> torch.Tensor:
-    """x: (L, B, D). The result has the same shape."""
-    _, _, _, heads, in_weight, in_bias, *_, out_weight, out_bias = args
-    length, count, _ = x.shape
-    parts = functional.linear(x, in_weight, in_bias).chunk(3, dim=2)
-    query, key, value = (t.reshape(length, count, heads, -1).permute(1, 2, 0, 3) for t in parts)
-    found = functional.scaled_dot_product_attention(query, key, value)
-    return functional.linear(found.permute(2, 0, 1, 3).reshape(x.shape), out_weight, out_bias)
+def _chunks(weight: FactoredWeight, count: int) -> tuple[FactoredWeight, ...]:
+    parts = zip(weight.weight.chunk(count), weight.up.chunk(count), strict=True)
+    return tuple(FactoredWeight.of(rows, up, weight.down) for rows, up in parts)
 
 
 _FACTS = {getattr(torch.Tensor, name).__get__ for name in ("dtype", "device", "shape")}

@@ -12,7 +12,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import partial
-from typing import Any, Literal
+from typing import Literal
 
 import torch
 from torch import nn
@@ -23,7 +23,6 @@ from quorate.compute.fused_attention import Runner, fused_attention
 from quorate.compute.tensors import Tensors, on_device
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
-from quorate.models._module_copies import with_forward
 from quorate.schemas.errors import ConfigError
 
 Precision = Literal["fp32", "bf16", "auto"]
@@ -34,20 +33,6 @@ def image_tower(setting: Setting) -> nn.Module:
     if setting.vision is None:
         raise ConfigError("the image tower of this backbone cannot be trained")
     return setting.vision.image_tower()
-
-
-def with_faster_attention(tower: nn.Module) -> nn.Module:
-    """Return a copy that shares all weights, and differs only in rounding.
-
-    torch's attention transposes its input. With frozen weights it then makes one small product for each token.
-    """
-    return with_forward(tower, nn.MultiheadAttention, _attend)
-
-
-def _attend(layer: nn.MultiheadAttention, *inputs: Any, **options: Any) -> object:
-    if layer.batch_first and torch.is_grad_enabled() and len(inputs) == 3 and inputs[0] is inputs[1] is inputs[2]:
-        inputs = (inputs[0].transpose(0, 1).contiguous().transpose(0, 1),) * 3
-    return layer.forward(*inputs, **options)
 
 
 def precision_for(asked: Precision, setting: Setting) -> Precision:
@@ -104,14 +89,13 @@ class TowerModel(nn.Module):
 
     @contextmanager
     def fast_attention(self) -> Iterator[None]:
-        """Train with faster attention in this block. Only the rounding differs."""
-        plain, faster = self.tower, with_faster_attention(self.tower())
+        """Train with fused attention in this block, if the device has it. Only the rounding differs."""
         with fused_attention() if self.can_fuse_attention else nullcontext() as runner:
-            self.tower, self._fused = lambda: faster, runner
+            self._fused = runner
             try:
                 yield
             finally:
-                self.tower, self._fused = plain, None
+                self._fused = None
 
     def _autocast(self, device: torch.device) -> AbstractContextManager[object]:
         if self.precision == "auto" and has_fast_bf16(device):
@@ -135,8 +119,8 @@ def matrices(tower: nn.Module) -> Tensors:
     """The weights of linear layers, attention projections and ungrouped convolutions, by name."""
     weights: Tensors = {}
     for prefix, module in tower.named_modules():
-        if isinstance(module, nn.MultiheadAttention) and module.in_proj_weight is not None:
-            weights[f"{prefix}.in_proj_weight".lstrip(".")] = module.in_proj_weight
+        if (projections := getattr(module, "in_proj_weight", None)) is not None:
+            weights[f"{prefix}.in_proj_weight".lstrip(".")] = projections
         elif isinstance(module, nn.Linear) or (isinstance(module, nn.Conv2d) and module.groups == 1):
             weights[f"{prefix}.weight".lstrip(".")] = module.weight
     return weights

@@ -7,7 +7,7 @@ from contextlib import closing, nullcontext
 from dataclasses import dataclass, field, replace
 from itertools import accumulate, islice
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 from PIL import Image
@@ -48,8 +48,6 @@ from quorate.schemas.validation_errors import error_text, shorten
 
 TOGETHER = 64
 """Images that the module gets at the same time. With 336 pixels a side they take 87 MB."""
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -110,7 +108,7 @@ class Unreadable:
     why: str
 
 
-def readable(results: Iterable[T | Unreadable]) -> list[T]:
+def readable[T](results: Iterable[T | Unreadable]) -> list[T]:
     """The result for each image. Raises DataError at the first image that cannot be read."""
     found = []
     for result in results:

@@ -17,7 +17,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import product
-from typing import TypeVar
 
 import torch
 from torch.nn import functional
@@ -48,7 +47,6 @@ ROUNDING = 1.2e-7
 VARIANCE_FLOOR = 0.1
 """What is added to the variance of a number before it is standardised, as a share of the mean variance."""
 
-T = TypeVar("T")
 
 Parts = Sequence[torch.Tensor]
 """One tensor for each part of the feature."""
@@ -283,7 +281,7 @@ def _gram(z: torch.Tensor) -> torch.Tensor:
     return precise.T @ precise
 
 
-def _computed(jobs: Iterable[Callable[[], T]], device: torch.device) -> Iterator[T]:
+def _computed[T](jobs: Iterable[Callable[[], T]], device: torch.device) -> Iterator[T]:
     """The results of jobs on a chunk each. A GPU gains nothing from several threads."""
     return side_by_side(jobs, CHUNK) if device.type == "cpu" else (job() for job in jobs)
 

@@ -122,7 +122,7 @@ def _post(endpoint: Endpoint, classes: Sequence[str], images: torch.Tensor) -> A
     answer = endpoint.post(request, OTHER_BYTES + BYTES_PER_SCORE * len(images) * len(classes))
     try:
         return json.loads(answer)["scores"]
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         raise ConfigError("the answer of the black box is not a JSON object with `scores`") from None
 
 
@@ -132,7 +132,7 @@ def _checked(answer: Any, shape: tuple[int, int]) -> torch.Tensor:
         # A copy, because the model may reuse its buffer.
         table = answer.detach().clone() if isinstance(answer, torch.Tensor) else np.array(answer, dtype=np.float64)
         scores = torch.as_tensor(table, dtype=torch.float32)
-    except (ValueError, TypeError, RuntimeError, OverflowError):
+    except ValueError, TypeError, RuntimeError, OverflowError:
         raise ConfigError("the scores of the black box are not a table of numbers", hint=hint) from None
     if scores.shape != shape:
         raise ConfigError(f"the scores of the black box have the shape {tuple(scores.shape)}, not {shape}", hint=hint)

@@ -82,8 +82,8 @@ class FederatedLora(Method):
         lr: the learning rate before warm-up and decay. epochs: passes over an owner's images in each round.
         batch: images per step; null is 8, and up to 32 for a large owner.
         class_weight: with `balanced`, an owner draws the images of each of its classes equally often.
-        fast_attention: uses torch's fused attention on a GPU with bf16, and a faster layout for towers such as
-        ViT-B/32. It changes only the rounding, and is on by default.
+        fast_attention: uses torch's fused attention on a GPU with bf16. It changes only the rounding, and is on by
+        default.
         """
 
         rank: PositiveInt = 8

@@ -33,7 +33,9 @@ _SUITE = hpke.Suite(hpke.KEM.X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.CHACHA20_PO
 
 def mask(seed: bytes, length: int) -> NDArray[np.int32]:
     """Uniform 32-bit integers."""
-    return add_mask(np.zeros(length, dtype=np.int32), seed)
+    words = np.zeros(length, dtype=np.int32)
+    add_mask(words, seed)
+    return words
 
 
 def add_mask(words: Summand, seed: bytes) -> Summand:
@@ -56,7 +58,7 @@ def unseal(sealed: SealedSeed, terms: Terms, key: X25519PrivateKey) -> tuple[byt
     """The seed and the token. Raises MaskRefused."""
     try:
         content = _SUITE.decrypt(bytes.fromhex(sealed.sealed), key, info=_context(terms, sealed.client, sealed.task_id))
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         content = b""
     if len(content) != SEED_BYTES + TOKEN_BYTES:
         raise MaskRefused(f"the seed of {sealed.client} was not sealed for this key holder, task and threshold")

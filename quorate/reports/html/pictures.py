@@ -188,5 +188,5 @@ def _thumbnail_or_none(path: Path, side: int = SIDE) -> str | None:
     """For a page that is worth writing even if a file has gone since it was classified."""
     try:
         return _thumbnail(path, side)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None

@@ -3,7 +3,7 @@
 import shutil
 from pathlib import Path
 
-from quorate.infra.disk.file_status import exists, is_dir, is_file, resolve
+from quorate.infra.disk.file_status import exists, is_dir, is_file
 from quorate.learning.inference.adapter_file import read_adapter, serialise
 from quorate.learning.inference.classifier import attached
 from quorate.learning.inference.onnx_model import TEXT_SIDE
@@ -43,7 +43,7 @@ def copy_export(opened: Opened, to: Path, *, onnx: bool, single_output: bool) ->
     if not is_export or facts != run_folder.checked_adapter(opened.file).facts:
         hint = f"export its run, {run_folder.FOLDER}/{opened.run}"
         raise ConfigError(f"a new model card needs the report of the run, which is not beside {opened.file}", hint=hint)
-    if resolve(to).is_relative_to(resolve(source)):
+    if to.resolve().is_relative_to(source.resolve()):
         raise ConfigError(f"{to} is inside the export", hint="name a folder beside it")
     names = (*PARTS, *(TUNED_PARTS if opened.classifier.tuned_tower else ()), *(() if onnx else ONNX_PARTS))
     with run_folder.atomic_folder(to) as part:

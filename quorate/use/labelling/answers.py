@@ -13,7 +13,7 @@ from pathlib import Path
 from quorate.data.reading.cells import CHOICES, NO_LABEL
 from quorate.data.reading.tables import plain
 from quorate.discovery.propose.titles import Fit, Title
-from quorate.infra.disk.file_status import exists, is_dir, resolve
+from quorate.infra.disk.file_status import exists, is_dir
 from quorate.infra.disk.files import os_errors, write_whole
 from quorate.infra.formats.tables import TOP, open_table
 from quorate.infra.terminal.formatting import counted, listed
@@ -65,7 +65,7 @@ class Taken:
 
 def check_target(session: Session, file: Path, encoding: str | None) -> None:
     """Raise ConfigError unless a batch may be written to this file. It may replace one whose answers are all taken."""
-    if file.suffix.lower() != ".csv" or is_dir(file) or resolve(file) == resolve(session.table):
+    if file.suffix.lower() != ".csv" or is_dir(file) or file.resolve() == session.table.resolve():
         raise ConfigError(f"{file} cannot take the batch", hint="name another CSV file, such as batch.csv")
     if not is_dir(file.absolute().parent):
         raise ConfigError(f"there is no folder {file.parent}", hint="create it, or name another file")

@@ -10,7 +10,7 @@ from typing import Self
 from pydantic import ConfigDict, TypeAdapter, ValidationError
 
 from quorate.infra.disk.file_locks import locked
-from quorate.infra.disk.file_status import exists, is_dir, resolve
+from quorate.infra.disk.file_status import exists, is_dir
 from quorate.infra.disk.files import os_errors, read_whole, write_whole
 from quorate.infra.disk.user_files import is_read_only
 from quorate.schemas.advice import Flag, advise
@@ -54,7 +54,7 @@ class Journal:
     """
 
     def __init__(self, table: Path) -> None:
-        table = resolve(table)
+        table = table.resolve()
         self.record_file = table.with_name(f".{table.name}.json")
         self._path = table.with_name(f".{table.name}.journal")
         if not is_dir(table.parent):
@@ -112,7 +112,7 @@ class Journal:
         """Return the record. If it is lost, the table alone says where to go on."""
         try:
             return Record.model_validate_json(read_whole(self.record_file, LARGEST))
-        except (OSError, ValidationError):
+        except OSError, ValidationError:
             return Record()
 
     def keep(self, record: Record) -> None:

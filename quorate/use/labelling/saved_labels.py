@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from quorate.infra.disk.file_status import exists, resolve
+from quorate.infra.disk.file_status import exists
 from quorate.infra.disk.files import write_whole
 from quorate.infra.disk.user_files import keep_copy
 from quorate.infra.terminal.formatting import counted
@@ -154,7 +154,7 @@ class SavedLabels:
         if self._table.is_adopted and self._stamp:
             keep_copy(self.file)
         try:
-            write_whole(resolve(self.file), text.encoded(), self._replace)
+            write_whole(self.file.resolve(), text.encoded(), self._replace)
         except _ChangedMeanwhile:
             return False
         with self._lock:

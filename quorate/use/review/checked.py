@@ -12,7 +12,6 @@ from quorate.data.images import Images
 from quorate.data.reading.corrections import Corrections
 from quorate.data.reading.review_tables import CHECKED, listing_of, review_columns
 from quorate.data.splitting.owners import read_images
-from quorate.infra.disk.file_status import resolve
 from quorate.schemas.errors import DataError
 from quorate.use.labelled.source import Labelled
 
@@ -50,7 +49,7 @@ def progress_of(labelled: Labelled, table: Path | None, cache: Path) -> Progress
 
 def is_same_file(file: Path | str, *others: Path | str | None) -> bool:
     """Whether one of the other paths leads to this file."""
-    return any(other and resolve(Path(other)) == resolve(Path(file)) for other in others)
+    return any(other and Path(other).resolve() == Path(file).resolve() for other in others)
 
 
 def unused_corrections(labelled: Labelled, source: Path, own_table: Path | None = None) -> Iterator[str]:
@@ -58,7 +57,7 @@ def unused_corrections(labelled: Labelled, source: Path, own_table: Path | None 
 
     own_table: that of the running review.
     """
-    folders, data = {Path.cwd(), resolve(source.expanduser()).parent}, labelled.data
+    folders, data = {Path.cwd(), source.expanduser().resolve().parent}, labelled.data
     for table in sorted(page.with_suffix(".csv") for folder in folders for page in folder.glob("*.html")):
         if CHECKED in review_columns(table) and not is_same_file(table, own_table, data.corrections, listing_of(data)):
             with suppress(DataError):

@@ -10,7 +10,6 @@ from quorate.data.reading.corrections import labels_of
 from quorate.data.reading.review_tables import CHECKED, Original, Row, SourceRecord, separator_for
 from quorate.data.selection import SELECTION_COLUMN
 from quorate.data.splitting.owners import _with_split_or_domains
-from quorate.infra.disk.file_status import resolve
 from quorate.infra.formats.safe_csv import BYTE_ORDER_MARK, Cell, csv_line, without_marks
 from quorate.schemas._suspect import Suspect
 from quorate.schemas.base import canonical
@@ -44,7 +43,7 @@ def record(progress: Progress, file: Path) -> bytes:
     """Return the SourceRecord of the table in this file."""
     source, folder = with_contents(progress.source), file.absolute().parent
     originals = {path: row.original for path, row in _carried_rows(progress, file) if row.original}
-    originals.update(zip(source.paths, map(Original, source.contents, labels_of(source)), strict=True))
+    originals.update(zip(source.paths, map(Original, source.contents, labels_of(source), strict=True), strict=True))
     cells = (without_marks(path_cell(path, folder)).encode(errors="backslashreplace").decode() for path in originals)
     images = dict(zip(cells, originals.values(), strict=True))
     return canonical(SourceRecord(separator=_separator(progress), images=images))
@@ -110,4 +109,4 @@ def path_cell(path: Path, folder: Path) -> str:
 def _way(start: Path, folder: Path) -> str:
     """The relative path of a folder. It keeps links, unless `..` after a link would lead elsewhere."""
     way = os.path.relpath(folder, start)
-    return way if resolve(start / way) == resolve(folder) else os.path.relpath(resolve(folder), resolve(start))
+    return way if (start / way).resolve() == folder.resolve() else os.path.relpath(folder.resolve(), start.resolve())

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import yaml
 
-from quorate.infra.disk.file_status import resolve
 from quorate.infra.disk.files import os_errors
 from quorate.infra.disk.user_files import is_read_only, rewrite
 from quorate.infra.formats.yaml_edits import YamlText
@@ -24,9 +23,9 @@ def table_key(file: Path, table: Path) -> str | None:
     """Return the key under which a file names this table, if any."""
     with suppress(ConfigError):
         match read_mapping(file).get("data"):
-            case {"corrections": str(named)} if resolve(file.parent / named) == resolve(table):
+            case {"corrections": str(named)} if (file.parent / named).resolve() == table.resolve():
                 return "corrections"
-            case {"params": {"file": str(named)}} if resolve(file.parent / named) == resolve(table):
+            case {"params": {"file": str(named)}} if (file.parent / named).resolve() == table.resolve():
                 return "file"
     return None
 
@@ -45,7 +44,7 @@ def replaced(file: Path, table: str) -> YamlText | None:
     if table_key(file, file.parent / table):
         return None
     old = YamlText.read(file)
-    if is_read_only(file) or not os.access(resolve(file).parent, os.W_OK):
+    if is_read_only(file) or not os.access(file.resolve().parent, os.W_OK):
         raise ConfigError(f"{file} or its folder is read-only", hint=f"allow writing, or {_by_hand(table)}")
     try:
         return old.with_entry(line(table), below=("data",))

@@ -15,7 +15,7 @@ from itertools import zip_longest
 from pathlib import Path
 
 from quorate.data.reading.review_tables import CHECKED, ReviewTable, read_review
-from quorate.infra.disk.file_status import exists, is_file, resolve
+from quorate.infra.disk.file_status import exists, is_file
 from quorate.infra.terminal.formatting import path_text
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.use.labelled.source import Labelled
@@ -35,7 +35,7 @@ class Merged:
 def stem_for(table: Path) -> str:
     """How the name of a saved file begins. It differs between projects, which share the folder of downloads."""
     name = re.sub(r"[^a-zA-Z0-9_-]+", "-", table.stem).strip("-")[:60] or "review"
-    return f"{name}-checked-{hashlib.sha256(os.fsencode(resolve(table))).hexdigest()[:8]}"
+    return f"{name}-checked-{hashlib.sha256(os.fsencode(table.resolve())).hexdigest()[:8]}"
 
 
 def newest(table: Path) -> Path:

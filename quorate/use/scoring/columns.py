@@ -135,5 +135,5 @@ def _number_names(texts: Sequence[str], *, are_names: bool) -> dict[str, str]:
         return {text: text for text in ordered}
     ranks = {text: rank for rank, text in enumerate(ordered)}
     ends = np.quantile([ranks[text] for text in texts if text in ranks], [0.25, 0.5, 0.75], method="lower")
-    parts = [part.tolist() for part in np.split(np.array(ordered), np.unique(ends) + 1)]
+    parts = [part.tolist() for part in np.split(np.array(ordered), np.unique(ends).astype(int) + 1)]
     return {text: f"{part[0]} to {part[-1]}" if len(part) > 1 else text for part in parts for text in part}

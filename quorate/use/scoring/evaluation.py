@@ -72,7 +72,7 @@ def _read(models: Sequence[Opened], source: Path, choices: Choices, site: Path |
     """The images. In a comparison, `--rename` may name a class that only a model has."""
     try:
         return labelled_for(models, source, choices, site, takes_captions=True)
-    except (ConfigError, DataError):
+    except ConfigError, DataError:
         of_models = [old for model in models for old in asked_of(model, choices.classes, models)]
         if not (models[1:] and (unused := model_names(choices.classes, of_models))):
             raise

@@ -65,8 +65,9 @@ class Translated:
         """Return the probabilities (N, K) with a column for each new name."""
         if len(self.facts.classes) == len(self._names):
             return probabilities
-        join, names = np.max if self.facts.objective == "multi_label" else np.sum, np.array(self._names)
-        columns = [join(probabilities[:, names == name], axis=1) for name in self.facts.classes]
+        join = np.maximum if self.facts.objective == "multi_label" else np.add
+        names = np.array(self._names)
+        columns = [join.reduce(probabilities[:, names == name], axis=1) for name in self.facts.classes]
         return np.stack(columns, axis=1).clip(0, 1)
 
     @cached_property

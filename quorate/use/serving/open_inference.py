@@ -5,7 +5,7 @@ import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import islice
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from pydantic import BaseModel, ValidationError
 
@@ -76,9 +76,6 @@ class _BinaryRequest(BaseModel):
     def wants_binary(self, name: str) -> bool:
         own = next((output.parameters.binary_data for output in self.outputs or () if output.name == name), None)
         return self.parameters.binary_data_output if own is None else own
-
-
-_Form = TypeVar("_Form", _Request, _BinaryRequest)
 
 
 @dataclass(frozen=True)
@@ -188,7 +185,7 @@ def _outputs(model: Classifier, flags: Sequence[str]) -> dict[str, _Output]:
     }
 
 
-def _validated(body: bytes, form: type[_Form]) -> _Form:
+def _validated[Form: (_Request, _BinaryRequest)](body: bytes, form: type[Form]) -> Form:
     if sum(map(body.count, (b",", b"[", b"{"))) > MOST_VALUES:
         raise ValueError(f"the body is not JSON with at most {MOST_VALUES} values: {EXPECTED}")
     try:

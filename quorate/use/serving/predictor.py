@@ -129,7 +129,7 @@ class Predictor:
             self._works = True
 
 
-def _or_reason(unpack: Callable[[], T]) -> T | Unreadable:
+def _or_reason[T](unpack: Callable[[], T]) -> T | Unreadable:
     """Return the reason in place of raising it: a future with an exception would keep the upload in a cycle."""
     try:
         return unpack()
@@ -137,7 +137,7 @@ def _or_reason(unpack: Callable[[], T]) -> T | Unreadable:
         return Unreadable(str(e))
 
 
-def _readable(results: Sequence[T | Unreadable]) -> list[T]:
+def _readable[T](results: Sequence[T | Unreadable]) -> list[T]:
     for number, result in enumerate(results, start=1):
         if isinstance(result, Unreadable):
             which = "the image" if len(results) == 1 else f"image {number}"

@@ -27,7 +27,7 @@ def bound_socket(host: str, port: int) -> Iterator[socket.socket]:
     """A socket that has the address, but does not listen yet. Raises ConfigError."""
     try:
         found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, proto=socket.IPPROTO_TCP)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         raise ConfigError(f"--host {host} is not an address", hint="name one of this machine") from None
     family, kind, protocol, _, address = min(found, key=lambda entry: entry[0] != socket.AF_INET)
     with socket.socket(family, kind, protocol) as bound:  # asyncio turns Nagle's delay off only with this protocol
