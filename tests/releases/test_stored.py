@@ -19,7 +19,7 @@ from quorate.data.reading import class_folders as image_folders
 from quorate.schemas.report import Report
 from tests.support import embedded
 from tests.support.command_line import Quorate, quorate
-from tests.support.isolation import share_drawings
+from tests.support.stored_samples import restore_drawings
 from tests.support.toys import experiment, paint
 
 __all__ = ["quorate"]
@@ -33,9 +33,8 @@ ADAPTER = "568919b42bd66830de5a9f76e4f7366ea3fb6c05ddde438782ca0632b9149f88"
 def stored(tmp_path: Path) -> Path:
     """The sample, as it was left."""
     with tarfile.open(SAMPLE) as sample:
-        sample.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have none
         sample.extractall(tmp_path)
-    share_drawings(tmp_path / "cache")
+    restore_drawings(tmp_path / "cache")
     weights = {name: t.float() for name, t in load_file(WEIGHTS).items()}
     save_file(weights, tmp_path / "exported" / "backbone" / "open_clip_model.safetensors")
     return tmp_path

@@ -17,7 +17,7 @@ from safetensors.torch import load_file
 import quorate
 from quorate.cli.audit import audit
 from quorate.orchestrator.launching.launcher import launch
-from tests.support.isolation import share_drawings
+from tests.support.stored_samples import restore_drawings
 
 pytestmark = pytest.mark.parametrize(
     ("release", "method"),
@@ -29,9 +29,8 @@ pytestmark = pytest.mark.parametrize(
 @pytest.fixture(autouse=True)
 def stored(release: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with tarfile.open(Path(__file__).with_name(f"runs_of_{release}.tar.xz")) as sample:
-        sample.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have none
         sample.extractall(tmp_path)
-    share_drawings(tmp_path / "cache")
+    restore_drawings(tmp_path / "cache")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
 

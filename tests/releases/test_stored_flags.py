@@ -25,7 +25,6 @@ WHOSE = {"owners": (), "visitors": ("--variant", "visitors"), "north": ("--owner
 @pytest.fixture(autouse=True)
 def expected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     with tarfile.open(Path(__file__).with_name("runs_of_0_9.tar.xz")) as sample:
-        sample.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have none
         sample.extractall(tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))

@@ -31,7 +31,6 @@ LEARNED = 3 * 3 * 15
 @pytest.fixture(autouse=True)
 def expected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     with tarfile.open(Path(__file__).with_name("runs_of_0_10.tar.xz")) as sample:
-        sample.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have none
         sample.extractall(tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))

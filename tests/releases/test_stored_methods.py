@@ -14,7 +14,7 @@ import torch
 from safetensors.torch import load_file
 
 from tests.support.command_line import Quorate, quorate
-from tests.support.isolation import share_drawings
+from tests.support.stored_samples import restore_drawings
 from tests.support.toys import paint
 
 __all__ = ["quorate"]
@@ -27,9 +27,8 @@ PREDICT = ("pictures", "--json", "--plugin", "tests.toys:ToyBackbone")
 def stored(tmp_path: Path) -> Path:
     """The sample, and some pictures to classify."""
     with tarfile.open(Path(__file__).with_name("runs_of_0_3.tar.xz")) as sample:
-        sample.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have none
         sample.extractall(tmp_path)
-    share_drawings(tmp_path / "cache")
+    restore_drawings(tmp_path / "cache")
     paint(tmp_path / "pictures", domains=["flat"], per_class=1)
     return tmp_path
 

@@ -24,7 +24,6 @@ def test_a_run_ends_and_answers_as_in_its_release(
     release: str, run: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with tarfile.open(Path(__file__).with_name(f"runs_of_{release}.tar.xz")) as sample:
-        sample.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have none
         sample.extractall(tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))

@@ -25,7 +25,6 @@ AT_SITES = ("data=null", "sites=[north, south]")
 @pytest.fixture(autouse=True)
 def expected(tmp_path, monkeypatch):
     with tarfile.open(Path(__file__).with_name("timm_tower_of_0_16.tar.xz")) as sample:
-        sample.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have none
         sample.extractall(tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))

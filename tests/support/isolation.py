@@ -74,11 +74,3 @@ def isolate(patch: pytest.MonkeyPatch, cache: Path) -> None:
     patch.setenv("QUORATE_CACHE", str(cache))
     patch.setenv("QUORATE_DEVICE", "cpu")
     patch.setenv(CACHE, str(cache))
-
-
-def share_drawings(cache: Path) -> None:
-    """Let a test's own cache use the images of `shapes` that the session has drawn already."""
-    drawn = Path(os.environ[CACHE], "shapes")
-    drawn.mkdir(exist_ok=True)
-    cache.mkdir(exist_ok=True)
-    (cache / "shapes").symlink_to(drawn)

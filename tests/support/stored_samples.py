@@ -4,6 +4,7 @@ It has the runs `finished` and `interrupted`, the export of the first, boat.png,
 said of them. Left out are the drawn images, lock files, and the backbone's weights, which the package holds too.
 """
 
+import functools
 import json
 import tarfile
 from pathlib import Path
@@ -12,10 +13,13 @@ import pytest
 from safetensors.torch import load_file, save_file
 
 import quorate
+from quorate.data.datasets.shapes import Shapes
 from quorate.models._bundled import WEIGHTS
-from tests.support.isolation import share_drawings
 from tests.support.objectives import command
 from tests.support.sources import ROOT
+
+DRAWN = ((0, 3), (0, 5), (77, 3))
+"""The `seed` and `per_class` of each set of `shapes` that a sample has."""
 
 
 def unpack(name, folder, only=("",)):
@@ -24,10 +28,27 @@ def unpack(name, folder, only=("",)):
         sample.extractall(folder, (member for member in sample if member.name.startswith(only)))
 
 
+def restore_drawings(cache):
+    """Give a sample's cache its images of `shapes`. Today's Pillow would write other bytes for the same pixels."""
+    for seed, per_class in DRAWN:
+        folder = Shapes(Shapes.Params(per_class=per_class, seed=seed)).folder(cache)
+        for name, content in _drawings().items():
+            if name.is_relative_to(str(seed)) and int(name.stem) < per_class:
+                file = folder / name.relative_to(str(seed))
+                file.parent.mkdir(parents=True, exist_ok=True)
+                file.write_bytes(content)
+
+
+@functools.cache
+def _drawings():
+    with tarfile.open(ROOT / "tests/releases/drawings.tar.xz") as sample:
+        return {Path(member.name): sample.extractfile(member).read() for member in sample}
+
+
 def open_sample(name, folder, monkeypatch):
     """Unpack a sample, and work in its folder with its cache. Returns expected.json."""
     unpack(name, folder)
-    share_drawings(folder / "cache")
+    restore_drawings(folder / "cache")
     monkeypatch.chdir(folder)
     monkeypatch.setenv("QUORATE_CACHE", str(folder / "cache"))
     weights = {key: t.float() for key, t in load_file(WEIGHTS / "tiny.safetensors").items()}

@@ -23,12 +23,16 @@ class Shapes(Plugin):
 
     params: Params
 
+    def folder(self, cache: Path) -> Path:
+        """Where the images are drawn."""
+        return cache / "shapes" / digest(canonical([generator.version(), self.params.model_dump()]))[:16]
+
     def images(self, cache: Path) -> Images:
         """The files `<cache>/shapes/<key>/<domain>/<class>/<nnnn>.png`, drawn if they do not exist yet.
 
         If several processes ask at once, each draws, and the first folder stays. Raises DataError.
         """
-        folder = cache / "shapes" / digest(canonical([generator.version(), self.params.model_dump()]))[:16]
+        folder = self.folder(cache)
         if not is_dir(folder):
             try:
                 generator.write(folder, self.params.per_class, self.params.seed)
