@@ -103,6 +103,8 @@ def machines(tmp_path: Path) -> Iterator[tuple[Machine, Machine]]:
     """The coordinator and the site north, both with release 0.7."""
     needed(valkey(), "Valkey"), needed(minio(), "MinIO"), needs_haproxy()
     source = checkout(OLD_COMMIT, tmp_path / "source")
+    with (source / "workers/pixels/decoding.py").open("a") as module:  # it runs on today's Pillow, which asks for this
+        module.write("import io\n_LimitedFile.fileno = lambda _: io.BytesIO().fileno()\n")
     for name in ("coordinator", "north"):
         (tmp_path / name).mkdir()
     both = Machine(tmp_path / "coordinator", source), Machine(tmp_path / "north", source)
