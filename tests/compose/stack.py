@@ -89,7 +89,8 @@ def page(path: str, password: str | None) -> tuple[int, str]:
         with urllib.request.urlopen(request, timeout=300) as answer:
             return answer.status, answer.read().decode()
     except urllib.error.HTTPError as e:
-        return e.code, e.read().decode()
+        with e:
+            return e.code, e.read().decode()
 
 
 def flower_listens() -> bool:

@@ -138,7 +138,7 @@ def test_train_says_how_to_name_public_images():
 
 
 def test_train_ends_with_its_result_and_with_steps_that_python_can_execute(capsys):
-    result = quorate.train({"north": items(1), "south": items(2)}, backbone="small", rounds={"versions": 2})
+    result = quorate.train({"north": items(1), "south": items(2)}, backbone="tiny")
     printed = capsys.readouterr().err
     assert f"{100 * result.accuracy:.1f} %" in printed.partition("Result:")[2] and not FOR_A_SHELL.search(printed)
     for seed, (image, name) in enumerate(items(3)):

@@ -21,8 +21,10 @@ def folder(tmp_path_factory):
         save_with_inner_blocks(Path("vit"))
         save_with_inner_blocks(Path("vit-for-gates"), embed_dim=16)  # a gate needs texts that differ
         draw, (rows, columns) = np.random.default_rng(0), np.indices((32, 32))
+        grain = np.random.default_rng(1)
         for owner, (name, (a, b)), number in ((o, c, n) for o in OWNERS for c in CLASSES.items() for n in range(15)):
             pixels = draw.uniform(60, 170, 3) + 20 * ((a * rows + b * columns) % 2)[..., None]
+            pixels += grain.uniform(0, 3, (32, 32, 1))  # or images of similar colours would count as copies
             Path("images", owner, name).mkdir(parents=True, exist_ok=True)
             Image.fromarray(pixels.astype(np.uint8)).save(f"images/{owner}/{name}/{number}.png")
         yield
