@@ -1,6 +1,7 @@
 """Reads single tags of EXIF. Pillow's own reader copies every value, which is slow, and endless for a damaged file."""
 
 import struct
+from itertools import pairwise
 from typing import NamedTuple
 
 PREFIX = b"Exif\0\0"
@@ -8,6 +9,8 @@ PREFIX = b"Exif\0\0"
 _ORDERS = {b"II*\0": "<", b"MM\0*": ">"}
 _DETAILS = 0x8769
 _LONGEST = 64
+_SIZES = {3: 2, 8: 2, 4: 4, 9: 4, 11: 4, 13: 4, 5: 8, 10: 8, 12: 8, 16: 8}
+"""Bytes of a value, for the types that take more than one."""
 
 
 class Tag(NamedTuple):
@@ -27,6 +30,16 @@ class ExifTags:
             raise ValueError("not EXIF")
         self._order = _ORDERS[self._data[:4]]
         self.tags = self._directory(self._data[4:8])
+
+    def is_whole(self) -> bool:
+        """Whether the values of all tags lie within the EXIF, and none overlap."""
+        spans = [(len(self._data), 0)]
+        for tag in self.tags.values():
+            size = tag.values * _SIZES.get(tag.kind, 1)
+            if size > len(tag.value):
+                spans.append((struct.unpack(f"{self._order}I", tag.value)[0], size))
+        spans.sort()
+        return not spans[-1][1] and all(start + size <= end for (start, size), (end, _) in pairwise(spans))
 
     def add_details(self) -> None:
         """Add the tags of the directory that describes the shot. Raises ValueError."""

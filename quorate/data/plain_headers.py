@@ -89,9 +89,10 @@ def _is_harmless(marker: int, content: bytes) -> bool:
 
 
 def _has_plain_resolution(exif: bytes) -> bool:
-    """Pillow reads this tag when it opens a file, and fails on some other types. Raises ValueError."""
-    tag = exif_tags.ExifTags(exif).tags.get(_RESOLUTION)
-    return tag is None or (tag.kind, tag.values) == (_FRACTION, 1)
+    """Pillow reads this tag when it opens a file, and fails on other types or damaged tags. Raises ValueError."""
+    found = exif_tags.ExifTags(exif)
+    tag = found.tags.get(_RESOLUTION)
+    return tag is None or ((tag.kind, tag.values) == (_FRACTION, 1) and found.is_whole())
 
 
 def _png(data: bytes) -> bytes | None:

@@ -216,7 +216,8 @@ def test_an_open_image_of_any_depth_is_seen_like_its_file(scale: float, kind: st
     result = quorate.run(experiment(), verbose=False)
     grey = np.asarray(Image.open("images/striped/blue/000.png").convert("L"), np.int32)
     Image.fromarray((grey * scale - 300 * (kind == "int32")).astype(kind)).save("deep.tif")
-    assert np.array_equal(result.predict_proba(Image.open("deep.tif")), result.predict_proba("deep.tif"))
+    with Image.open("deep.tif") as image:
+        assert np.array_equal(result.predict_proba(image), result.predict_proba("deep.tif"))
     for wrong in (5, [5], None):
         with pytest.raises(DataError, match="an image is a path, an image of Pillow, "):
             result.predict(wrong)  # type: ignore[arg-type]
