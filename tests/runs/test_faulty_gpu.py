@@ -233,7 +233,7 @@ def test_a_failed_batch_leaves_its_memory_to_the_next_try() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("call", "memory"), [("", 1e6), ("scaled_dot_product_attention", inf)])
+@pytest.mark.parametrize(("call", "memory"), [("", 1e6), ("embedding", inf)])  # a call that the self-test lacks
 def test_a_gpu_that_fails_before_the_first_task_is_left_until_the_next_run(
     call: str, memory: float, asked: dict[str, Any]
 ) -> None:
