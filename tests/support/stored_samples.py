@@ -41,7 +41,7 @@ def restore_drawings(cache):
 
 @functools.cache
 def _drawings():
-    with tarfile.open(ROOT / "tests/releases/drawings.tar.xz") as sample:
+    with tarfile.open(ROOT / "tests/releases/drawings.txz") as sample:
         return {Path(member.name): sample.extractfile(member).read() for member in sample}
 
 
