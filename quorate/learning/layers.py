@@ -17,8 +17,11 @@ def random_parameter(shape: tuple[int, ...], inputs: int, generator: torch.Gener
 
 def random_linear(inputs: int, outputs: int, generator: torch.Generator | None) -> nn.Linear:
     """A linear layer that starts from U(-1/sqrt(inputs), 1/sqrt(inputs)). Without a generator, load its values."""
-    layer = nn.Linear(inputs, outputs, device="meta")  # takes no global random numbers
-    layer.weight = random_parameter((outputs, inputs), inputs, generator)  # `to_empty` would import sympy
+    layer = nn.Linear.__new__(nn.Linear)  # its own start takes global random numbers, or on `meta` imports sympy
+    nn.Module.__init__(layer)
+    layer.in_features = inputs
+    layer.out_features = outputs
+    layer.weight = random_parameter((outputs, inputs), inputs, generator)
     layer.bias = random_parameter((outputs,), inputs, generator)
     return layer
 
