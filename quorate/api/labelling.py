@@ -28,6 +28,7 @@ def next_images(
     exclude: str | Sequence[str] = (),
     columns: Mapping[str, str | int | None] | None = None,
     encoding: str | None = None,
+    labeller: str | None = None,
 ) -> list[Path]:
     """Return the images of a folder to label next, as `quorate label` chooses them; none if all have an answer.
 
@@ -36,10 +37,11 @@ def next_images(
     classes: their names. Later calls remember them, and also `count`, `backbone` and how to read the folder.
     count: of the images; 20 at first.
     answers: to save before choosing: the class of each path, with None to skip it; or a table, as for `--answers`. If
-    one is wrong, none is saved.
+    one is wrong, none is saved. An answer that was given before does not undo a correction in the table.
     model: a run, an export or a result, which helps to choose. to: the table, in place of `labels.csv` in the folder.
     backbone: in place of that of the model, or the one that `init` takes.
     roles: the patients, as in `{"group": "name:1"}`. exclude, columns, encoding: as in `init`.
+    labeller: a name for each of several callers, who then get different images.
 
     Raises ConfigError, DataError, StoreError.
     """
@@ -52,6 +54,7 @@ def next_images(
     from quorate.discovery.reading import Choices  # noqa: PLC0415
     from quorate.use.labelling.answers import given_answers, read_answers, take  # noqa: PLC0415
     from quorate.use.labelling.classes import split_classes  # noqa: PLC0415
+    from quorate.use.labelling.labellers import PYTHON  # noqa: PLC0415
     from quorate.use.labelling.opening import Options, open_session  # noqa: PLC0415
 
     options = Options(
@@ -62,13 +65,21 @@ def next_images(
         model=model._wanted if isinstance(model, Result) else None if model is None else Wanted(str(model)),
         choices=Choices.checked((), exclude, columns, None, encoding, roles=roles),
         is_brief=True,
+        labeller=None if labeller is None else str(labeller),
     )
+    notices: list[str] = []
     with standard_settings(), open_session(Path(folder), options, settings.read().cache) as session:
         if isinstance(answers, Mapping):
-            take(session, given_answers(session, answers))
+            notices += take(session, given_answers(session, answers)).warnings()
         elif answers is not None:
-            take(session, read_answers(session, Path(answers).expanduser(), session.record.encoding))
-        images = session.whole_batch()
-    for text in (*(str(own) for own in session.findings if own.level == "warning"), *session.progress().warnings):
+            notices += take(
+                session, read_answers(session, Path(answers).expanduser(), session.record.encoding)
+            ).warnings()
+        images = session.whole_batch(PYTHON)
+    for text in (
+        *(str(own) for own in session.findings if own.level == "warning"),
+        *notices,
+        *session.progress().warnings,
+    ):
         warn(for_caller(text))
     return list(map(session.path, images))

@@ -33,6 +33,8 @@ _NOT_OFFERED = {"layout": (), "root": None, "renames": (), "unknown": ()}
 @click.option("--backbone", metavar="NAME", help="In place of that of --model, or the one that `init` takes.")
 @click.option("--next", "next_file", type=FILE, metavar="FILE.csv", help="Write the next batch, and open no page.")
 @click.option("--answers", type=FILE, metavar="FILE", help="Take the labels in this table, and open no page.")
+@click.option("--labeller", metavar="NAME", help="Whose batch this is, and whose answers undo takes back.")
+@click.option("--rename", "renames", multiple=True, metavar="OLD=NEW", help="Rename a class, or merge it into NEW.")
 @click.option("--port", type=click.IntRange(0, 65535), help="Of the page.  [default: 8765, or a free one]")
 @click.option("--no-browser", is_flag=True, help="Only print the address of the page.")
 @click.option("--role", "roles", multiple=True, metavar="ROLE=FIELD", help="The patients, as for init: group=name:1.")
@@ -50,12 +52,15 @@ def label(
     Repeat the command to go on. It remembers the classes, the patients, the backbone and the size of a batch. It
     starts from the labels in a table or in class folders, if there are any.
 
+    A hidden log beside the table keeps every answer, so you may edit the table at any time. Several people can label
+    at once. Each page, and each file of --next, gets other images.
+
     For another tool, --next writes a batch, and --answers reads it back. There, the label `skip` skips an image, and
     an empty cell leaves it open. The first call may download the backbone.
     """
-    has_page = not (next_file or answers)
+    has_page = not (next_file or answers or named["renames"])
     if not has_page and (port is not None or no_browser):
-        raise ConfigError("--next and --answers open no page", hint="leave out --port and --no-browser")
+        raise ConfigError("--next, --answers and --rename open no page", hint="leave out --port and --no-browser")
     promise(next_file)
     with ExitStack() as stack:
         if has_page:
@@ -66,14 +71,14 @@ def label(
         from quorate.use.labelling.opening import open_session  # noqa: PLC0415
 
         logs.setup("error")
-        options = _options(named, is_brief=not has_page)
+        options = _options(named, next_file, is_brief=not has_page)
         session = stack.enter_context(open_session(folder, options, settings.read().cache))
         for line in _found(session):
             _say(line)
         if has_page and session.has_open_images:
             serve_page(session, bound, next_commands=_commands(session, folder), opens_browser=not no_browser)
         if answers:
-            _take(session, answers.expanduser())
+            _take(session, answers.expanduser(), is_finished=bool(next_file))
         if next_file:
             _hand_out(session, next_file.expanduser())
     for line in _summary(session):
@@ -81,7 +86,7 @@ def label(
     _say_next(session, folder, next_file)
 
 
-def _options(named: dict[str, Any], *, is_brief: bool) -> "Options":
+def _options(named: dict[str, Any], next_file: Path | None, *, is_brief: bool) -> "Options":
     from quorate.orchestrator.storage.model_lookup import Wanted  # noqa: PLC0415
     from quorate.use.labelling.classes import split_classes  # noqa: PLC0415
     from quorate.use.labelling.opening import Options  # noqa: PLC0415
@@ -94,7 +99,21 @@ def _options(named: dict[str, Any], *, is_brief: bool) -> "Options":
         model=Wanted(named["model"]) if named["model"] else None,
         choices=take_choices(named | _NOT_OFFERED),
         is_brief=is_brief,
+        labeller=named["labeller"],
+        batch_file=next_file,
+        renames=_renames(named["renames"]),
     )
+
+
+def _renames(texts: tuple[str, ...]) -> dict[str, str]:
+    renames: dict[str, str] = {}
+    for text in texts:
+        old, _, new = (part.strip() for part in text.partition("="))
+        if not (old and new):
+            raise ConfigError(f"--rename {text} needs two names", hint="write --rename cats=cat, for example")
+        if renames.setdefault(old, new) != new:
+            raise ConfigError(f"--rename gives {old} two new names", hint="leave out one")
+    return renames
 
 
 def _found(session: "Session") -> Iterator[str]:
@@ -104,19 +123,27 @@ def _found(session: "Session") -> Iterator[str]:
         yield finding.line()
 
 
-def _take(session: "Session", file: Path) -> None:
+def _take(session: "Session", file: Path, *, is_finished: bool) -> None:
+    """is_finished: if the file is a batch, nobody will fill in its rest."""
     from quorate.use.labelling.answers import read_answers, take  # noqa: PLC0415
 
-    _say(f"took {path_text(file)}: {take(session, read_answers(session, file, session.record.encoding))}")
+    answers = read_answers(session, file, session.record.encoding)
+    taken = take(session, answers)
+    _say(f"took {path_text(file)}: {taken}")
+    for text in taken.warnings():
+        _say(f"warning: {text}")
+    if is_finished:
+        session.release(answers.source)
 
 
 def _hand_out(session: "Session", file: Path) -> None:
     from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
     from quorate.use.labelling.answers import check_target, write_batch  # noqa: PLC0415
+    from quorate.use.labelling.labellers import name_of  # noqa: PLC0415
 
     check_target(session, file, session.record.encoding)
     with showing_encoding():
-        images = session.whole_batch()
+        images = session.whole_batch(name_of(file, session.table))
         progress = session.progress()
         session.wait_for_accuracy()
     write_batch(session, images, file)
@@ -127,7 +154,7 @@ def _hand_out(session: "Session", file: Path) -> None:
 
 def _summary(session: "Session") -> Iterator[str]:
     progress = session.progress()
-    yield from (f"warning: {text}" for text in progress.warnings)
+    yield from ("warning: " + text for text in progress.warnings)
     if not (exists(session.table) and (progress.labelled or progress.skipped)):
         return
     counts = listed([f"{name} {count:,}" for name, count in progress.counts.items()], 12)
@@ -143,8 +170,10 @@ def _say_next(session: "Session", folder: Path, handed_out: Path | None) -> None
     if not session.has_open_images:
         _say("no image is left to label")
     elif handed_out:
-        to = Flag("to", path_text(session.table)) if click.get_current_context().params["to"] else ""
-        again = Command("label", folder, to, Flag("answers", handed_out), Flag("next", handed_out))
+        named = click.get_current_context().params
+        to = Flag("to", path_text(session.table)) if named["to"] else ""
+        labeller = Flag("labeller", named["labeller"]) if named["labeller"] else ""
+        again = Command("label", folder, to, labeller, Flag("answers", handed_out), Flag("next", handed_out))
         _say(advise("next: fill in its column label, then {}", again))
         return
     if exists(session.table) and session.progress().labelled:

@@ -150,7 +150,8 @@ def test_the_tables_of_labelling_keep_their_columns(tmp_path: Path, monkeypatch:
     Path("batch.csv").write_text(f"{header}\n{first}blue\n")
     printed("label archive --answers batch.csv")
     assert_recorded("commands.txt", "label archive --next", [header])
-    assert_recorded("commands.txt", "label archive", Path("archive/labels.csv").read_text().splitlines()[:1])
+    titles = Path("archive/labels.csv").read_text().splitlines()[0].split(",")
+    assert_recorded("commands.txt", "label archive", [",".join(titles[:4]), ",".join(["...", *titles[4:]])])
 
 
 @pytest.mark.slow

@@ -31,3 +31,9 @@ def test_a_format_has_a_sample_from_its_commit(number):
     with tarfile.open(HERE / f"{sample}.tar.xz") as archive:
         report = next(member for member in archive if member.name.endswith("/report.json"))
         assert json.load(archive.extractfile(report))["code_version"] == version
+
+
+def test_the_files_of_labelling_have_a_sample():
+    assert FORMATS[11][0] in (HERE / "test_stored_labels.py").read_text()
+    with tarfile.open(HERE / "labels_of_0_39.tar.xz") as archive:
+        assert "archive/.labels.csv.journal" in archive.getnames()

@@ -109,6 +109,7 @@ def test_a_random_image_without_an_answer_comes_again_and_extra_rows_never_test(
         answer(session, 10)
         left_blank, skipped = (f"archive/{row['path']}" for row in rows_of(TABLE) if row["selection"] == "random")
     TABLE.unlink()
+    (ARCHIVE / ".labels.csv.log").unlink()
     paths = handed_out()
     extra = next(f"archive/{name}" for name in names(40) if f"archive/{name}" not in paths)
     fill([*(set(paths) - {left_blank, skipped}), extra], f"{left_blank},", f"{skipped},Skip")

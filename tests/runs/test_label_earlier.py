@@ -36,7 +36,7 @@ def as_init_reads():
 
 def test_the_users_own_table_keeps_its_form_and_a_copy():
     draw(ARCHIVE, *FILES)
-    rows = [f"{name[:-4]};{truth(name)};1,5 cm é " for name in FILES[:10]]
+    rows = [f"{name};{truth(name)};1,5 cm é " for name in FILES[:10]]
     write("labels.csv", "Visits of May\r\nImage;Diagnosis;Size", rows, "cp1252")
     before = TABLE.read_bytes()
     with opened(ARCHIVE, classes=("Amber", "Blue"), choices=Choices(encoding="cp1252")) as session:
@@ -47,9 +47,19 @@ def test_the_users_own_table_keeps_its_form_and_a_copy():
     with opened(ARCHIVE, classes=()) as session:
         answer(session, 5)
     lines = TABLE.read_text("utf-8-sig").splitlines()
-    assert lines[:12] == ["Visits of May", "Image;Diagnosis;Size;selection", *(f"{row};" for row in rows)]
+    assert lines[:2] == ["Visits of May", "Image;Diagnosis;Size;selection;sha256;bytes;log_entry"]
+    assert [line.rsplit(";", 3)[0] for line in lines[2:12]] == [f"{row};" for row in rows]
     assert (ARCHIVE / "labels.csv.old").read_bytes() == before
     assert len(as_init_reads()) == 20
+
+
+def test_a_table_of_bare_names_is_refused_and_stays_as_it_is():
+    draw(ARCHIVE, *(f"june/{name}" for name in FILES))
+    write("labels.csv", "path,label", [f"{name},{truth(name)}" for name in FILES[:10]])
+    before = TABLE.read_bytes()
+    with pytest.raises(DataError, match=r"labels\.csv.*--to"), opened(ARCHIVE):
+        pass
+    assert TABLE.read_bytes() == before
 
 
 @pytest.mark.parametrize("name", ["labels.csv", "visits.csv"])

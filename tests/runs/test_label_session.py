@@ -15,11 +15,11 @@ from quorate.infra import settings
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.errors import ConfigError, DataError, StoreError
 from quorate.use.labelled.source import read_labelled
-from quorate.use.labelling import learner, saved_labels
+from quorate.use.labelling import learner, table_view
 from quorate.use.labelling.batches import OPEN, RandomOrder
 from quorate.use.labelling.table import Text
 from tests.support.dicom_files import dicom
-from tests.support.labelling import answer, draw, names, opened, rows_of, truth
+from tests.support.labelling import answer, draw, names, opened, rows_of, save, truth
 from tests.support.site_federation import command
 
 ARCHIVE = Path("archive")
@@ -54,14 +54,14 @@ def test_each_answer_is_in_the_table_at_once_and_undo_takes_it_out(archive):
     with opened(archive) as session:
         first, second = session.batch().images[:2]
         session.answer(first, "blue")
-        one_row = TABLE.read_bytes()
+        one_row = rows_of(TABLE)
         session.answer(second, None)
         assert [(row["path"], row["label"]) for row in rows_of(TABLE)] == [
             (session.path(first).name, "blue"),
             (session.path(second).name, ""),
         ]
         assert session.undo() == second
-        assert TABLE.read_bytes() == one_row
+        assert rows_of(TABLE) == one_row
         assert session.batch().open[0] == second
         with pytest.raises(ConfigError, match="green"):
             session.answer(second, "green")
@@ -85,10 +85,10 @@ def test_stops_skips_and_undo_leave_the_first_of_the_order_as_the_random_images(
         with opened(archive, size=5) as session:
             answer(session, count)
             session.answer(session.batch().open[0], None)
-            before = TABLE.read_bytes()
+            before = rows_of(TABLE)
             answer(session, 1)
             session.undo()
-            assert TABLE.read_bytes() == before
+            assert rows_of(TABLE) == before
         assert random_names() == first_of_the_order(len(random_names()), names(40))
         seen_as_active |= {row["path"] for row in rows_of(TABLE) if row["selection"] == "active"}
     with opened(archive, size=5) as session:
@@ -127,25 +127,17 @@ def test_the_table_alone_is_enough_to_go_on():
     draw(ARCHIVE, *names(40, "{patient}_{kind}{number}.png"))
     with opened(ARCHIVE, choices=Choices(roles={"group": ("name:1",)})) as session:
         answer(session, 10)
-    (ARCHIVE / ".labels.csv.json").unlink()
+    for hidden in (".labels.csv.json", ".labels.csv.log"):
+        (ARCHIVE / hidden).unlink()
     with opened(ARCHIVE, classes=()) as session:
         answer(session, 30)
     assert len({row["group"] for row in rows_of(TABLE)}) == 10
 
 
-def test_a_second_session_on_the_table_is_refused(archive):
-    with opened(archive) as session:
-        with pytest.raises(ConfigError, match=r"labels\.csv"), opened(archive):
-            pass
-        answer(session, 1)
-    with opened(archive) as session:
-        assert session.progress().labelled == 1
-
-
 def test_a_large_table_is_written_by_another_thread_and_a_kill_loses_nothing(archive, monkeypatch):
     may_write = threading.Event()
     encoded = Text.encoded
-    monkeypatch.setattr(saved_labels, "SMALL", 0)
+    monkeypatch.setattr(table_view, "SMALL", 0)
     monkeypatch.setattr(Text, "encoded", lambda text: may_write.wait() and encoded(text))
     with opened(archive) as session:
         try:
@@ -155,11 +147,16 @@ def test_a_large_table_is_written_by_another_thread_and_a_kill_loses_nothing(arc
         finally:
             may_write.set()
     assert not Path("killed/labels.csv").exists()
-    with Path("killed/.labels.csv.journal").open("ab") as journal:
-        journal.write(b'{"blue1.png": ["bl')
+    with Path("killed/.labels.csv.log").open("ab") as log:
+        log.write(b'{"kind":"answer","rows":{"7":[["bl')
     with opened(Path("killed")):
         assert len(rows_of(TABLE)) == 3
         assert rows_of(Path("killed/labels.csv")) == rows_of(TABLE)
+    with opened(Path("killed")) as session:
+        answer(session, 1)
+    Path("killed/labels.csv").unlink()
+    with opened(Path("killed")) as session:
+        assert session.progress().labelled == 4
 
 
 def test_an_edit_is_kept_and_answers_that_a_spreadsheet_drops_come_back(archive):
@@ -170,16 +167,16 @@ def test_an_edit_is_kept_and_answers_that_a_spreadsheet_drops_come_back(archive)
         expected = [row["path"] for row in rows_of(TABLE)]
         del expected[1]
         edited = [f"{header},remark", first.replace(f",{truth(first)},", ",,") + ",blurred", third + ","]
-        TABLE.write_text("\r\n".join(edited).replace(",", ";"))
+        save(TABLE, "\r\n".join(edited).replace(",", ";"))
         last = session.batch().open[-1]
         session.answer(last, "blue")
-        assert "2 answers" in session.progress().warnings[0]
+        assert "3 answers" in session.progress().warnings[0]
     rows = rows_of(TABLE, ";")
     assert [row["path"] for row in rows] == [*expected, session.path(last).name]
     assert (rows[0]["label"], rows[0]["remark"]) == ("", "blurred")
 
 
-@pytest.mark.parametrize("damage", ['path,label,selection\n"amber0.png,amber,', "path,label\namber0.png,amber\n"])
+@pytest.mark.parametrize("damage", ['path,label,selection\n"amber0.png,amber,', "path,lab"])
 def test_a_broken_table_is_not_overwritten_and_the_answers_wait(archive, damage):
     with pytest.raises(StoreError, match=r"labels\.csv"), opened(archive) as session:
         answer(session, 2)
@@ -193,17 +190,6 @@ def test_a_broken_table_is_not_overwritten_and_the_answers_wait(archive, damage)
     TABLE.write_text(whole)
     with opened(archive):
         assert len(rows_of(TABLE)) == 4
-
-
-def test_a_spreadsheet_that_drops_answers_of_an_earlier_sitting_gets_a_warning(archive):
-    with opened(archive) as session:
-        answer(session, 2)
-        in_the_spreadsheet = TABLE.read_bytes()
-        answer(session, 7)
-    with opened(archive) as session:
-        TABLE.write_bytes(in_the_spreadsheet)
-        answer(session, 1)
-        assert "7" in session.progress().warnings[0]
 
 
 def test_other_patients_get_a_warning_if_the_table_has_the_old_ones():
@@ -221,7 +207,7 @@ def test_patients_that_are_named_later_reach_the_table_without_another_answer():
     with opened(ARCHIVE, choices=Choices(roles={"group": ("name:1",)})) as session:
         answer(session, 6)
     rows = [f"{row['path']},{row['label']},{row['selection']}\n" for row in rows_of(TABLE)]
-    TABLE.write_text("".join(["path,label,selection\n", *rows]))
+    save(TABLE, "".join(["path,label,selection\n", *rows]))
     with opened(ARCHIVE, choices=Choices(roles={"group": ("name:2",)})) as session:
         assert "old groups" not in {finding.kind for finding in session.findings}
     assert [int(row["group"]) for row in rows_of(TABLE)] == [int(row.split("_")[1]) for row in rows]
@@ -289,7 +275,9 @@ def test_odd_classes_and_paths_stay_text(classes):
     with opened(draw(ARCHIVE, *files), classes=classes) as session:
         for image in session.batch().images:
             session.answer(image, expected[session.path(image).name])
-    assert not any(cell[0] in "=+-@0" for row in rows_of(TABLE) for cell in row.values() if cell != "007.png")
+    assert not any(
+        cell[0] in "=+-@0" for row in rows_of(TABLE) for cell in (row["path"], row["label"]) if cell != "007.png"
+    )
     with opened(ARCHIVE, classes=()) as session:
         assert session.progress().counts == dict.fromkeys(classes, 5)
     assert as_init_reads()[1] == expected

@@ -18,7 +18,7 @@ from playwright.sync_api import expect
 from quorate.data.encoding.features import Features
 from quorate.schemas.errors import StoreError
 from quorate.use.labelling import learner
-from quorate.use.labelling.record import Journal
+from quorate.use.labelling.log_file import LogFile
 from tests.stack.browser import WITHIN_S
 from tests.stack.servers import eventually
 from tests.support.fork_server import Forked, clean_environment
@@ -199,7 +199,7 @@ def test_a_failed_save_and_a_stopped_server_never_look_saved(page, folder, monke
     with served(folder) as server:
         page.goto(server.url)
         with monkeypatch.context() as patch:
-            patch.setattr(Journal, "append", fail)
+            patch.setattr(LogFile, "append", fail)
             name = press(page, "2")
             expect(page.locator("#error")).to_contain_text("disk full")
             page.keyboard.press("1")
@@ -310,6 +310,55 @@ def test_the_row_of_digits_answers_and_the_signs_above_it_do_not(page, folder):
         page.evaluate(KEYS, [GERMAN_BRACE, GERMAN_SLASH])
         expect(page.locator("#find")).to_be_focused()
         assert saved_answers(page, folder) == given
+
+
+SHIFT, CONTROL = 8, 2
+LAYOUTS = {
+    "German": {
+        "c1": ("1", "Digit1", 0), "c10": ("0", "Digit0", 0), "c11": ("a", "KeyA", 0), "c30": ("y", "KeyZ", 0),
+        "zoom": ("+", "BracketRight", 0), "undo": ("z", "KeyY", CONTROL),
+    },
+    "French": {
+        "c1": ("&", "Digit1", 0), "c4": ("'", "Digit4", 0), "c9": ("9", "Digit9", SHIFT), "c10": ("à", "Digit0", 0),
+        "c11": ("a", "KeyQ", 0), "c21": ("m", "Semicolon", 0), "c28": ("w", "KeyZ", 0),
+        "zoom": ("+", "Equal", SHIFT), "undo": ("z", "KeyW", CONTROL),
+    },
+}  # fmt: skip
+"""For some of 30 classes and two actions: the sign that a key makes, its place, and what is held down."""
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_a_german_or_french_keyboard_answers_zooms_and_undoes(page, folder, layout):
+    keyboard = page.context.new_cdp_session(page)
+
+    def strike(action):
+        key, code, modifiers = LAYOUTS[layout][action]
+        for kind in ("keyDown", "keyUp"):
+            keyboard.send("Input.dispatchKeyEvent", {"type": kind, "key": key, "code": code, "modifiers": modifiers})
+
+    with served(folder, [f"c{i}" for i in range(1, 31)]) as server:
+        page.goto(server.url)
+        given = {}
+        for label in list(LAYOUTS[layout])[:-2]:
+            given[seen(page)] = label
+            strike(label)
+        look(page)
+        strike("zoom")
+        expect(page.locator("figure.closer")).to_be_visible()
+        assert saved_answers(page, folder) == given
+        strike("undo")
+        assert seen(page) == given.popitem()[0] and saved_answers(page, folder) == given
+
+
+def test_backspace_reaches_an_earlier_sitting(page, folder):
+    with served(folder) as server:
+        page.goto(server.url)
+        first, second = press(page, "1"), press(page, "2")
+        assert saved_answers(page, folder) == {first: "amber", second: "blue"}
+    with served(folder) as server:
+        page.goto(server.url)
+        press(page, "Backspace")
+        assert seen(page) == second and saved_answers(page, folder) == {first: "amber"}
 
 
 ATTEMPTS = """async ([url, image]) => {

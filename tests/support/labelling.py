@@ -1,8 +1,11 @@
 """Small archives without labels, whose names give the class away, and an expert who reads these names."""
 
 import csv
+import os
 import zlib
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +17,7 @@ from quorate.use.labelling.opening import Options, open_session
 from quorate.use.labelling.session import Session
 
 CLASSES = ("amber", "blue")
+_SAVES = count(1)
 
 
 def draw(folder: Path, *names: str) -> Path:
@@ -50,6 +54,32 @@ def answer(session: Session, count: int) -> list[int]:
     return images
 
 
-def rows_of(table: Path, separator: str = ",") -> list[dict[str, str]]:
+def whole_rows(table: Path, separator: str = ",") -> list[dict[str, str]]:
     with table.open(encoding="utf-8-sig", newline="") as file:
         return list(csv.DictReader(file, delimiter=separator))
+
+
+def rows_of(table: Path, separator: str = ",") -> list[dict[str, str]]:
+    """Return the rows without the entry of the log, which is another at each answer."""
+    return [{key: cell for key, cell in row.items() if key != "log_entry"} for row in whole_rows(table, separator)]
+
+
+def labels_in(table: Path) -> dict[str, str]:
+    """Return the label of each path that has an entry."""
+    return {row["path"]: row["label"] for row in whole_rows(table) if row["label"] or row["selection"]}
+
+
+def save(table: Path, content: str | Sequence[Mapping[str, str]]) -> None:
+    """Write a text or rows as a spreadsheet does, so long ago that it has finished."""
+    with table.open("w", encoding="utf-8", newline="") as file:
+        if isinstance(content, str):
+            file.write(content)
+        else:
+            writer = csv.DictWriter(file, list(content[0]))
+            writer.writeheader()
+            writer.writerows(content)
+    os.utime(table, (0, next(_SAVES)))
+
+
+def other_class(label: str) -> str:
+    return CLASSES[label == CLASSES[0]]

@@ -1,5 +1,6 @@
 """The server of `quorate label`: who may use it, what it tells the page, and its pictures."""
 
+import hashlib
 import io
 import os
 import socket
@@ -17,6 +18,7 @@ from quorate.use.labelling.pictures import LONGEST_SIDE, picture_of
 from tests.support.dicom_files import SECRET as PATIENT
 from tests.support.dicom_files import dicom
 from tests.support.label_page import SECRET, TICKET, answers_in, numbered, served
+from tests.support.labelling import rows_of
 from tests.support.odd_images import picture, png, saved
 
 
@@ -114,7 +116,22 @@ def test_only_the_images_of_a_batch_have_pictures(untouched):
 )
 def test_a_wrong_truncated_or_huge_answer_is_refused(untouched, body, kind, status):
     content = body.replace("ID", str(first(untouched)))
-    assert untouched.client.post("answer", content=content, headers={"Content-Type": kind}).status_code == status
+    response = untouched.client.post("answer", content=content, headers={"Content-Type": kind})
+    assert response.status_code == status and "--max-mb" not in response.text
+
+
+def test_an_answer_is_for_the_pixels_that_the_page_has_shown(page):
+    one, two = state_of(page)["batch"][:2]
+    files = [page.session.folder / image["name"] for image in (one, two)]
+    shown = [file.read_bytes() for file in files]
+    for image, file, colour in zip((one, two), files, ("red", "teal"), strict=True):
+        page.client.get(f"pictures/{image['id']}").raise_for_status()
+        Image.new("RGB", (9, 9), colour).save(file)
+    answer(page, one["id"], 1)
+    assert [row["sha256"] for row in rows_of(page.session.table)] == [hashlib.sha256(shown[0]).hexdigest()]
+    assert page.client.get(f"pictures/{two['id']}").status_code == 422
+    assert two["id"] not in [image["id"] for image in state_of(page)["batch"]]
+    assert answer(page, two["id"], 1)["refusal"]
 
 
 def test_a_repeated_request_changes_nothing_and_a_stale_one_is_refused(page):

@@ -2,9 +2,12 @@
 
 opening       makes a session from a folder and the user's options; `classes` settles the names of the classes
 listing       lists the images; `patients` groups them, and `earlier` finds the labels that exist
-table         reads and writes the table; `saved_labels` saves each answer, and `record` what a later session needs
+labels        what the log says about each image; `log_file` stores the `events`, and `history` replays them
+table_view    keeps the `table` a view of the log, and `edits` finds what people have changed; `new_rows` fills it
+record        the options of the last session; `unlogged` logs what was stored beside a table without a log
+assignments   the batches of all `labellers`
 batches       the random order, and its share of each batch
 learner       chooses the other images; `encoder` supplies its features, `joint_model` helps, and `accuracy` scores
-answers       hands a batch to another tool, and reads the answers
+answers       hands a batch to another tool, and reads the answers; `named_pictures` finds what they are about
 server        the page in the browser
 """

@@ -3,10 +3,13 @@
 The table does not say which images are random: the labeller must not know, and the tool might lose the column.
 """
 
+import hashlib
 import os
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import islice, takewhile
 from pathlib import Path
 
@@ -23,7 +26,11 @@ from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.names import normalise_name, reading
 from quorate.schemas.validation_errors import shorten
 from quorate.use.labelled.source import model_names
+from quorate.use.labelling.events import Event, Picture
+from quorate.use.labelling.labellers import PYTHON, name_of
+from quorate.use.labelling.labels import Target
 from quorate.use.labelling.listing import PathCells
+from quorate.use.labelling.named_pictures import NamedPictures
 from quorate.use.labelling.session import Session
 from quorate.use.labelling.table import Text
 
@@ -33,21 +40,37 @@ SKIP = "skip"
 _HEADER = ("path", "label")
 _UNCHANGED = "nothing was taken"
 
-Answers = dict[int, str | None]
 Given = tuple[str, str, str]
 """Where an answer stands, as the beginning of a message; what it calls the image; and its label."""
+
+
+@dataclass(frozen=True)
+class Answers:
+    """labels: with None for a skip. source: the name of their file, or PYTHON."""
+
+    labels: Mapping[Target, str | None]
+    source: str
+
+    @cached_property
+    def digest(self) -> str:
+        """By which an old copy of a file is known. A program may well give the same answers again."""
+        rows = sorted((target.picture.place, label or "") for target, label in self.labels.items())
+        return "" if self.source == PYTHON else hashlib.sha256(ascii(rows).encode()).hexdigest()
 
 
 @dataclass(frozen=True)
 class Taken:
     """What a table of answers has done.
 
-    changed: images that had another answer. known: that had the same. unasked: that were not in the batch.
+    changed: images that had another answer. repeated: whose answer is an old one, which was corrected since.
+    gone: that no file holds now. known: that had the same answer. unasked: that were in no batch.
     """
 
     labelled: int
     skipped: int
-    changed: int
+    changed: Sequence[str]
+    repeated: Sequence[str]
+    gone: Sequence[str]
     known: int
     unasked: int
     open: int
@@ -55,12 +78,21 @@ class Taken:
     def __str__(self) -> str:
         others = {
             "skipped": self.skipped,
-            "replace an earlier answer": self.changed,
+            f"replace an earlier answer ({listed(self.changed)})": len(self.changed),
             "were not in the batch": self.unasked,
             "were in the table already": self.known,
             "of the batch have no answer yet": self.open,
         }
         return "; ".join([counted(self.labelled, "label"), *(f"{n:,} {text}" for text, n in others.items() if n)])
+
+    def warnings(self) -> Iterator[str]:
+        """Yield the answers that have not labelled an image."""
+        if self.repeated:
+            text = f"left out {counted(len(self.repeated), 'old answer')} that had been corrected"
+            yield f"{text}: {listed(self.repeated)} (to return to one, write it into the table)"
+        if self.gone:
+            text = "files have changed or gone since they were handed out, and get their answers when they return"
+            yield f"{text}: {listed(self.gone)}"
 
 
 def check_target(session: Session, file: Path, encoding: str | None) -> None:
@@ -95,7 +127,7 @@ def write_batch(session: Session, images: Sequence[int], file: Path) -> None:
 
 def read_answers(session: Session, file: Path, encoding: str | None = None) -> Answers:
     """Return the answers in a table, as a spreadsheet or a labelling tool has saved it. Raises DataError."""
-    cells = PathCells(session.listing, file.absolute().parent)
+    cells = NamedPictures(session.labels, file.absolute().parent, name_of(file, session.table))
 
     def fit(row: Sequence[str]) -> int:
         return 1 + (len(row) > 1) if any(cells.candidates(cell) for cell in row if not cell.isdecimal()) else 0
@@ -122,26 +154,58 @@ def given_answers(session: Session, labels: Mapping[str | os.PathLike[str], obje
         text = os.path.abspath(path) if os.path.isfile(path) else os.fspath(path)
         given.append(("", text, "" if label is None else str(label)))
         skips.append(label is None)
-    return _checked(session, given, PathCells(session.listing, session.folder), skips)
+    return _checked(session, given, NamedPictures(session.labels, session.folder, PYTHON), skips)
 
 
 def take(session: Session, answers: Answers) -> Taken:
-    """Save the answers, all or none. Raises StoreError."""
-    new = _new(session, answers)
-    asked = session.asked
-    changed = [image for image in new if any(session.entry(image))]
-    session.answer_all(new)
+    """Save the answers, all or none. One that was taken before does not undo a correction. Raises StoreError."""
+    labels = session.labels
+    with labels.updating():
+        new = _new(session, answers)
+        known = {target: label for target, label in answers.labels.items() if _is_known(session, target, label)}
+        changed = [target for target in new if any(labels.entry_of(target))]
+        given = {target.picture for target in answers.labels}
+        batches = [batch for batch in session.waiting() if batch & given]
+        if logged := new | {own: label for own, label in known.items() if _is_news(session, own, label, answers)}:
+            session.save(logged, Event(kind="import", by=answers.source, refers_to=answers.digest))
+    asked = {picture for batch in batches for picture in batch}
     skipped = list(new.values()).count(None)
-    unasked = len(new.keys() - {*asked, *changed})
-    left = sum(not any(session.entry(image)) for image in asked)
-    return Taken(len(new) - skipped, skipped, len(changed), len(answers) - len(new), unasked, left)
+    return Taken(
+        labelled=len(new) - skipped,
+        skipped=skipped,
+        changed=[target.picture.path for target in changed],
+        repeated=[target.picture.path for target in answers.labels if target not in new and target not in known],
+        gone=[target.picture.path for target in new if target.image is None],
+        known=len(known),
+        unasked=sum(target.picture not in asked for target in new.keys() - changed),
+        open=sum(not any(labels.entry_of(target)) for target in labels.targets(asked).values()),
+    )
 
 
-def _new(session: Session, answers: Answers) -> Answers:
-    entries = {image: session.entry(image) for image in answers}
+def _new(session: Session, answers: Answers) -> dict[Target, str | None]:
+    """The answers that change a row."""
     return {
-        image: own for image, own in answers.items() if not any(entries[image]) or entries[image].label != (own or "")
+        target: label
+        for target, label in answers.labels.items()
+        if not (_is_known(session, target, label) or _is_repeated(session, target, label, answers))
     }
+
+
+def _is_known(session: Session, target: Target, label: str | None) -> bool:
+    entry = session.labels.entry_of(target)
+    return any(entry) and entry.label == (label or "")
+
+
+def _is_repeated(session: Session, target: Target, label: str | None, answers: Answers) -> bool:
+    key = session.labels.key(target)
+    return key is not None and session.labels.history.is_repeated(key, label or "", answers.source, answers.digest)
+
+
+def _is_news(session: Session, target: Target, label: str | None, answers: Answers) -> bool:
+    """Whether a source has changed its answer. The log notes that also if the row has the answer already."""
+    key = session.labels.key(target)
+    last = set[str]() if key is None else session.labels.history.last_import(key, answers.source)
+    return bool(last) and (label or "") not in last
 
 
 def _cell(row: Sequence[str], column: int) -> str:
@@ -191,42 +255,46 @@ def _classes_of(labels: Iterable[str], classes: Sequence[str]) -> dict[str, str 
     return skips | {label: known[name] for label, name in names.items() if name in known}
 
 
-def _checked(session: Session, given: Sequence[Given], cells: PathCells, skips: Sequence[bool] = ()) -> Answers:
+def _checked(session: Session, given: Sequence[Given], cells: NamedPictures, skips: Sequence[bool] = ()) -> Answers:
     """Raises one DataError that counts all wrong answers. skips: for each, whether it skips its image."""
-    classes = _classes_of({label for _, _, label in given}, session.classes)
-    answers = Answers()
-    errors = []
-    for place, (at, name, label) in enumerate(given):
+    classes = _classes_today(session, {label for _, _, label in given})
+    found: dict[int, tuple[Picture, str | None]] = {}
+    errors: dict[int, DataError] = {}
+    for place, (_, name, label) in enumerate(given):
         is_skip = bool(skips) and skips[place]
-        if label in NO_LABEL and not is_skip:
-            continue
-        try:
-            image = _image(session, name, cells)
-            if not is_skip and label not in classes:
-                raise _unknown_class(label, session.classes)
-            _check_change(session, image, classes.get(label), answers)
-            answers[image] = classes.get(label)
-        except DataError as e:
-            errors.append((at + e.message, e.hint))
+        with _noting(errors, place):
+            if is_skip or label not in NO_LABEL:
+                found[place] = cells.picture(name, classes.get(label) or ""), classes.get(label)
+                if not is_skip and label not in classes:
+                    raise _unknown_class(label, session.classes)
+    targets = session.labels.targets(picture for picture, _ in found.values())
+    labels: dict[int | Picture, tuple[Target, str | None]] = {}
+    for place, (picture, answer) in found.items():
+        target = targets[picture]
+        with _noting(errors, place):
+            _check(session, target, answer)
+            if labels.setdefault(picture if target.image is None else target.image, (target, answer))[1] != answer:
+                raise DataError(f"{picture.path} has two different answers", hint="give each image one class")
     if errors:
-        more = f", and {len(errors) - 1:,} more cannot be used" if errors[1:] else ""
-        raise DataError(errors[0][0] + more, hint=f"{errors[0][1]}; {_UNCHANGED}")
-    return answers
+        place, first = min(errors.items())
+        more = f", and {len(errors) - 1:,} more cannot be used" if len(errors) > 1 else ""
+        raise DataError(given[place][0] + first.message + more, hint=f"{first.hint}; {_UNCHANGED}")
+    return Answers(dict(labels.values()), cells.source)
 
 
-def _image(session: Session, name: str, cells: PathCells) -> int:
-    """A bare name that several folders have means the image of the batch."""
-    found = cells.candidates(name)
-    found = [image for image in found if image in session.asked] or found
-    if not found:
-        raise DataError(
-            f"{shorten(name)!r} is no image in {session.folder}", hint="correct the path, or delete the row"
-        )
-    if found[1:]:
-        raise DataError(f"{shorten(name)!r} may mean several images", hint="write the whole path")
-    if found[0] in session.unusable:
-        raise DataError(f"the owner of {shorten(name)!r} is not known", hint=f"add its row to {session.table.name}")
-    return found[0]
+@contextmanager
+def _noting(errors: dict[int, DataError], place: int) -> Iterator[None]:
+    try:
+        yield
+    except DataError as e:
+        errors.setdefault(place, e)
+
+
+def _classes_today(session: Session, labels: set[str]) -> dict[str, str | None]:
+    """The class of each label. A tool may still use a name that was renamed."""
+    former = {old: new for old, new in session.labels.history.former_names().items() if new in session.classes}
+    renamed = {label: old and former[old] for label, old in _classes_of(labels, list(former)).items()}
+    return renamed | _classes_of(labels, session.classes)
 
 
 def _unknown_class(label: str, classes: Sequence[str]) -> DataError:
@@ -235,11 +303,15 @@ def _unknown_class(label: str, classes: Sequence[str]) -> DataError:
     return DataError(f"{shorten(label)!r} is no class", hint=f"write {listed(classes, 12)} or {SKIP}")
 
 
-def _check_change(session: Session, image: int, label: str | None, answers: Answers) -> None:
-    name = session.listing.names[image]
-    if answers.get(image, label) != label:
-        raise DataError(f"{name} has two different answers", hint="give each image one class")
-    entry = session.entry(image)
-    if entry.label and not entry.selection and entry.label != label:
+def _check(session: Session, target: Target, label: str | None) -> None:
+    name = target.picture.path
+    if target.image in session.unusable:
+        raise DataError(f"the owner of {shorten(name)!r} is not known", hint=f"add its row to {session.table.name}")
+    if not target.picture.sha256:
+        raise DataError(f"{name} cannot be read", hint="mend the file, or delete this answer")
+    entry = session.labels.entry_of(target)
+    key = session.labels.key(target)
+    is_old = key is not None and session.labels.history.is_repeated(key, label or "")
+    if entry.label and not entry.selection and entry.label != label and not is_old:
         hint = f"change that in {session.table.name}, or delete this answer"
         raise DataError(f"{name} has the earlier label {entry.label!r}", hint=hint)

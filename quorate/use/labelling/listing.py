@@ -28,6 +28,8 @@ class Listing:
 
     def __init__(self, folder: Path, choices: Choices) -> None:
         self.folder = folder
+        self._start = folder.as_posix().removesuffix("/") + "/"
+        self._real = folder.resolve()
         self.files = Files(folder, replace(choices, roles={}))
         if self.files.is_huggingface:
             raise DataError(f"{folder} is a data set of Hugging Face", hint="name a folder of image files")
@@ -44,6 +46,13 @@ class Listing:
     def path(self, image: int) -> Path:
         """Return the file of an image."""
         return self.folder / self.names[image]
+
+    def image_at(self, path: Path) -> int | None:
+        """Return the image that has this absolute path, also through a link to the folder."""
+        image = self.places.get(path.as_posix().removeprefix(self._start))
+        if image is None and (real := path.parent.resolve() / path.name).is_relative_to(self._real):
+            return self.places.get(real.relative_to(self._real).as_posix())
+        return image
 
     def _damage(self, image: int) -> str:
         """Return why an image cannot be read; an empty text if it can."""
@@ -76,6 +85,7 @@ class PathCells:
         self._listing = listing
         self._folder = folder
         self._paths = TablePaths(folder)
+        self._in_archive = TablePaths(listing.folder)
 
     @cached_property
     def _way(self) -> str:
@@ -83,11 +93,15 @@ class PathCells:
         return path_cell(self._listing.folder / "x", self._folder).removesuffix("x")
 
     def cell(self, image: int) -> str:
-        """Return the path from the table's folder, which a spreadsheet leaves as it is.
+        """Return the path from the table's folder, which a spreadsheet leaves as it is."""
+        return self.cell_for(self._listing.names[image])
+
+    def cell_for(self, name: str) -> str:
+        """Return the cell for a path from the archive.
 
         A name that could pass for a number or a formula, such as `007` or `=a.png`, begins with `./`.
         """
-        text = self._way + self._listing.names[image]
+        text = self._way + name
         if text[0].isalnum() and os.path.splitext(text)[1][1:].isalpha():  # the extension makes it text
             return kept_as_text(f"./{text}").removeprefix("./")
         return kept_as_text(text if self._way or text[0].isalpha() else f"./{text}")
@@ -98,6 +112,18 @@ class PathCells:
         if not text.startswith(self._way):
             return None
         return self._listing.places.get(text.removeprefix(self._way).removeprefix("./"))
+
+    def path(self, cell: str) -> Path:
+        """Return the file that a cell names exactly: from the table's folder, or else from the archive."""
+        if (image := self.exact(cell)) is not None:
+            return self._listing.path(image)
+        path = self._paths.find(cell)
+        return other if not os.path.lexists(path) and os.path.lexists(other := self._in_archive.find(cell)) else path
+
+    def image(self, cell: str) -> int | None:
+        """Return the image that a cell names exactly."""
+        image = self.exact(cell)
+        return self._listing.image_at(self.path(cell)) if image is None else image
 
     def candidates(self, cell: str) -> list[int]:
         """Return the images that a cell may mean: also by a bare name, an id, or a path from another place."""

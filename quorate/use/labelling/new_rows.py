@@ -4,9 +4,9 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from quorate.data.findings import Finding, examples
-from quorate.use.labelling.listing import Listing
+from quorate.use.labelling.labels import Labels
 from quorate.use.labelling.patients import Patients
-from quorate.use.labelling.table import LabelTable
+from quorate.use.labelling.table_view import TableView
 
 
 class NewRows:
@@ -15,18 +15,19 @@ class NewRows:
     unusable: the open images for which that fails.
     """
 
-    def __init__(self, listing: Listing, table: LabelTable, patients: Patients) -> None:
-        self._listing = listing
+    def __init__(self, labels: Labels, table: TableView, patients: Patients) -> None:
+        self._listing = labels.listing
         self._patients = patients
         self._table = table.file.name
         given = {role: table.values(role) for role in ("owner", "domain")}
         self._values = {role: self._completed(values) for role, values in given.items() if values}
         lacking = {image for values in self._values.values() for image, value in enumerate(values) if not value}
-        self.unusable = sorted(lacking - table.entries.keys())
+        self.unusable = sorted(lacking - labels.entries().keys())
 
-    def values(self, image: int) -> dict[str, str]:
-        """Return the cells of an image's row, by role."""
-        return {"group": self._patients.cells[image]} | {role: own[image] for role, own in self._values.items()}
+    def values(self, image: int) -> tuple[tuple[str, str], ...]:
+        """Return the filled cells of an image's row, each with its role."""
+        cells = {"group": self._patients.cells[image]} | {role: own[image] for role, own in self._values.items()}
+        return tuple((role, cell) for role, cell in cells.items() if cell)
 
     def findings(self) -> Iterator[Finding]:
         """Yield a warning if images cannot be labelled."""

@@ -9,29 +9,35 @@ from pathlib import Path
 from quorate.data._opened_once import remembering_files
 from quorate.data.encoding._statistics import image_features
 from quorate.data.encoding.features import Features
-from quorate.data.findings import Finding, note
+from quorate.data.findings import Finding, examples, note
 from quorate.data.images import without_garbage_collection
 from quorate.data.path_list import PathList
 from quorate.discovery.propose.search import MOST_OTHERS
 from quorate.discovery.reading import Choices
 from quorate.infra.disk.file_status import is_dir
-from quorate.infra.terminal.formatting import counted
+from quorate.infra.terminal.formatting import counted, listed
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.validation_errors import shorten
 from quorate.use.labelling.batches import RandomOrder
-from quorate.use.labelling.classes import checked_classes, settled_classes
+from quorate.use.labelling.classes import checked_classes, new_names, settled_classes
 from quorate.use.labelling.earlier import earlier_rows
 from quorate.use.labelling.encoder import Encoder, encoding_order, features_for
+from quorate.use.labelling.events import Entry, Event
 from quorate.use.labelling.joint_model import JointModel
+from quorate.use.labelling.labellers import PYTHON, is_present, name_of, seated
+from quorate.use.labelling.labels import Labels
 from quorate.use.labelling.learner import Learner
 from quorate.use.labelling.listing import Listing
+from quorate.use.labelling.log_file import LogFile, beside
 from quorate.use.labelling.new_rows import NewRows
-from quorate.use.labelling.patients import Patients, find_patients
-from quorate.use.labelling.record import Journal, Record
-from quorate.use.labelling.saved_labels import SavedLabels, stamp_of
-from quorate.use.labelling.session import Session, count_answers, statuses
-from quorate.use.labelling.table import Entry, LabelTable
+from quorate.use.labelling.patients import find_patients
+from quorate.use.labelling.record import Record, keep_record, read_record
+from quorate.use.labelling.session import Session, statuses
+from quorate.use.labelling.table import LabelTable
+from quorate.use.labelling.table_view import TableView
+from quorate.use.labelling.unlogged import log_the_rest, read_unlogged
 
 TABLE = "labels.csv"
 SIZE = 20
@@ -42,7 +48,12 @@ ENCODED_PER_CALL = 500
 
 @dataclass(frozen=True)
 class Options:
-    """What the user has named. size: of a batch. model: helps to choose. is_brief: the session makes only one batch."""
+    """What the user has named.
+
+    size: of a batch. model: helps to choose. is_brief: the session makes only one batch.
+    labeller: whose batches and answers these are. Without one, a brief session goes by the file of its batch.
+    renames: the new names of some classes.
+    """
 
     classes: Sequence[str] = ()
     to: Path | None = None
@@ -51,19 +62,26 @@ class Options:
     model: Wanted | None = None
     choices: Choices = field(default_factory=Choices)
     is_brief: bool = False
+    labeller: str | None = None
+    batch_file: Path | None = None
+    renames: Mapping[str, str] = field(default_factory=dict)
 
 
 @contextmanager
 def open_session(folder: Path, options: Options, cache: Path) -> Iterator[Session]:
-    """Yield a session, which holds the table's lock. Raises ConfigError, DataError, and StoreError at the end."""
+    """Yield a session. Others may be open on the same table. Raises ConfigError, DataError, and StoreError at the end."""
     folder = _absolute(folder)
     options = replace(options, classes=checked_classes(options.classes))
     table = _absolute(options.to) if options.to else folder / TABLE
     _check(folder, table, options)
     with ExitStack() as stack:
-        journal = stack.enter_context(Journal(table))
+        log = LogFile(table)
+        if options.is_brief:
+            labeller = options.labeller or (name_of(options.batch_file, table) if options.batch_file else PYTHON)
+        else:
+            labeller = stack.enter_context(seated(table, options.labeller))
         with remembering_files(), without_garbage_collection():
-            session = _Opening(folder, table, options, journal, cache).session(stack)
+            session = _Opening(folder, table, options, log, cache).session(labeller, stack)
         stack.callback(session.close)
         yield session
 
@@ -80,6 +98,8 @@ def _check(folder: Path, table: Path, options: Options) -> None:
         )
     if table.suffix.lower() != ".csv" or is_dir(table):
         raise ConfigError(f"{table} cannot be the table", hint=advise("name a file such as {}", Flag("to", TABLE)))
+    if (name := options.labeller) is not None and not (name.strip() and name.isprintable() and len(name) <= 256):
+        raise ConfigError(f"{shorten(name)!r} cannot be a labeller", hint="a name is one line of up to 256 characters")
     if "caption" in choices.roles or choices.columns.keys() & {"caption", "labels"}:
         raise ConfigError("this command gives each image one class", hint="it takes no captions, nor several labels")
     if others := sorted(choices.roles.keys() - {"class", "group"}):
@@ -87,71 +107,109 @@ def _check(folder: Path, table: Path, options: Options) -> None:
 
 
 class _Opening:
-    """Reads the archive, its patients and its labels. It writes nothing before `session`."""
+    """Reads the archive, its patients and its labels. It leaves the table as it is before `session`."""
 
-    def __init__(self, folder: Path, file: Path, options: Options, journal: Journal, cache: Path) -> None:
+    def __init__(self, folder: Path, file: Path, options: Options, log: LogFile, cache: Path) -> None:
         self._options = options
-        self._journal = journal
+        self._file = file
         self._cache = cache
-        self._last = journal.record()
+        self._last, stored = read_record(file)
+        self._unlogged = read_unlogged(file, stored)
         self._record = _with_options(self._last, options)
         choices = Choices(exclude=self._record.exclude, columns=self._record.columns, encoding=self._record.encoding)
         self._listing = Listing(folder, choices)
-        self._stamp = stamp_of(file)
-        self._table, self._patients, self._source = self._read(file) if self._stamp else self._new(file)
-        self._had_groups = bool(self._table.values("group"))
-        self._table.fill_groups(self._patients.cells)
-        self._new_rows = NewRows(self._listing, self._table, self._patients)
+        self._labels = Labels(log, self._listing, file)
+        self._view = TableView(file, self._labels)
+        self._has_file = self._view.read()
+        self._source = self._checked_table() if self._has_file else self._new_table()
+        groups = self._view.values("group")
+        self._had_groups = bool(groups)
+        self._patients = find_patients(self._listing, self._record.groups, file, groups)
+        self._view.fill_groups(self._patients.cells)
+        self._new_rows = NewRows(self._labels, self._view, self._patients)
         self._paths = PathList(os.path.join(folder, name) for name in self._listing.names)
 
-    def session(self, stack: ExitStack) -> Session:
+    def session(self, labeller: str, stack: ExitStack) -> Session:
         """Return the session. stack: closes its table."""
-        classes, joint = self._classes()
+        log_the_rest(self._labels, self._file, self._unlogged, self._last, self._new_rows)
+        names = self._new_names(labeller)
+        classes, joint = self._classes(names)
         encoders = self._encoders(classes, joint)
-        labels = SavedLabels(self._table, self._stamp, self._listing, self._journal, self._new_rows.values)
-        labels.begin()
-        stack.callback(labels.close)
-        entries = labels.entries()
+        record = self._record.model_copy(update={"classes": classes})
+        entries = self._labels.entries()
+        findings = [*self._findings(entries), *self._renamed(names)]
+        findings += [Finding("model", text) for text in joint.notes(encoders[1])] if joint else []
+        self._begin(record, names, stack)
         order = RandomOrder(self._listing.names, self._patients.keys)
         other = RandomOrder(self._listing.names, self._patients.keys, seed=1)
         wanted = encoding_order(order, other, statuses(len(self._paths), entries, self._new_rows.unusable))
         encoder = Encoder(*encoders, classes, self._paths, wanted)
         learner = Learner(encoder, order, self._paths, joint, ENCODED_PER_CALL if self._options.is_brief else 1)
-        findings = list(self._findings(entries))
-        findings += [Finding("model", text) for text in joint.notes(encoder.features)] if joint else []
-        record = self._record.model_copy(update={"classes": classes})
-        unusable = self._new_rows.unusable
-        session = Session(self._listing, labels, self._journal, record, learner, unusable=unusable, findings=findings)
-        if (record.size, record.model) != (self._last.size, self._last.model):
-            session.choose_anew()
-        return session
+        return Session(
+            self._labels, self._view, record, learner, labeller=labeller, new_rows=self._new_rows, findings=findings
+        )
 
-    def _read(self, file: Path) -> tuple[LabelTable, Patients, str]:
-        table = LabelTable.read(file, self._listing)
-        if table.is_adopted and self._last.answers:
-            hint = f"put it back; or, if all its labels are a fair sample, delete {self._journal.record_file}"
-            raise DataError(f"{file} has lost its column selection, which says what may be tested on", hint=hint)
-        if table.strangers and not table.values("path"):
-            hint = "name the folder that it is about, or another table with " + Flag("to")
-            raise DataError(f"{file} names no image in {self._listing.folder}", hint=hint)
-        return table, find_patients(self._listing, self._record.groups, file, table.values("group")), file.name
+    def _begin(self, record: Record, names: dict[str, str], stack: ExitStack) -> None:
+        with self._labels.updating():
+            if names:
+                self._labels.append(Event(kind="rename", names=names))
+            keep_record(self._file, record, self._labels.log.path)
+        self._view.start()
+        stack.callback(self._view.close)
 
-    def _new(self, file: Path) -> tuple[LabelTable, Patients, str]:
-        roles = {role: fields for role, fields in self._options.choices.roles.items() if role == "class"}
-        choices = replace(self._listing.files.choices, roles=roles)
+    def _checked_table(self) -> str:
+        """Return the name of the table, unless it is about other images or has lost what the log does not know."""
+        table = self._view.table
+        if table.is_adopted and self._unlogged.had_answers:
+            hint = f"put it back; or, if all its labels are a fair sample, delete {beside(self._file, 'json')}"
+            raise DataError(f"{self._file} has lost its column selection, which says what may be tested on", hint=hint)
+        paths = [line.row.picture.path for line in table.lines.values()]
+        cells = self._labels.cells
+        if paths and not self._labels.images and all(cells.image(path) is None for path in paths):
+            if table.is_adopted:
+                hint = advise("write whole paths, or copy its labels into a new table with {}", Flag("to", "FILE.csv"))
+                raise DataError(f"{self._file} has no exact path of an image in {self._listing.folder}", hint=hint)
+            if any(os.path.isfile(cells.path(path)) for path in paths):
+                hint = "name the folder that it is about, or another table with " + Flag("to")
+                raise DataError(f"{self._file} names no image in {self._listing.folder}", hint=hint)
+        return self._file.name
+
+    def _new_table(self) -> str:
+        """Begin a table with the rows of the log, or else with earlier labels. Return where these are from."""
+        history = self._labels.history
+        if history.has_answers:
+            roles = {role for row in history.rows.values() for role, _ in row.others}
+            self._view.begin_with(LabelTable.new(self._file, self._listing, {}, roles))
+            return self._labels.log.path.name
+        roles_named = {role: fields for role, fields in self._options.choices.roles.items() if role == "class"}
+        choices = replace(self._listing.files.choices, roles=roles_named)
         rows, source = earlier_rows(self._listing, choices, self._options.classes or self._last.classes, self._cache)
-        groups = {image: values["group"] for image, values in rows.items() if values.get("group")}
-        patients = find_patients(self._listing, self._record.groups, file, groups)
-        return LabelTable.new(file, self._listing, rows, has_groups=any(patients.cells)), patients, source
+        self._view.begin_with(LabelTable.new(self._file, self._listing, rows, ()))
+        return source
 
-    def _classes(self) -> tuple[tuple[str, ...], JointModel | None]:
+    def _given_labels(self) -> set[str]:
+        """The labels of the images, and of the answers whose files are away."""
+        rows = self._labels.history.rows
+        return {row.entry.label for key, row in rows.items() if key in self._labels.images or row.entry.selection} - {
+            ""
+        }
+
+    def _new_names(self, labeller: str) -> dict[str, str]:
+        history = self._labels.history
+        names = new_names(self._options.renames, {*self._last.classes, *self._given_labels()}, history.former_names())
+        if names and (others := [own for own in history.claims if own != labeller and is_present(self._file, own)]):
+            raise ConfigError(f"a page is open on {self._file} ({others[0]})", hint="end it before you rename a class")
+        return names
+
+    def _classes(self, names: Mapping[str, str]) -> tuple[tuple[str, ...], JointModel | None]:
         """The classes, and the model that helps. That also gives the classes if nothing else does."""
         named, wanted = self._options.classes, self._options.model
-        labels = {entry.label for entry in self._table.entries.values()} - {""}
-        if wanted and not (named or self._last.classes or labels):
+        labels = {names.get(label, label) for label in self._given_labels()}
+        usual = list(dict.fromkeys(names.get(name, name) for name in self._last.classes))
+        if wanted and not (named or usual or labels):
             joint = JointModel.open(wanted)
             return checked_classes(joint.classes), joint
-        classes = settled_classes(named, self._last.classes, labels, self._source)
+        classes = settled_classes(named, usual, labels, self._source)
         return classes, JointModel.open(wanted, classes) if wanted else None
 
     def _encoders(self, classes: Sequence[str], joint: JointModel | None) -> tuple[Features, Features]:
@@ -163,24 +221,37 @@ class _Opening:
         return features_for(self._paths, classes, self._record.backbone, self._cache)
 
     def _findings(self, entries: Mapping[int, Entry]) -> Iterator[Finding]:
-        yield from (*self._listing.findings, *self._patients.findings)
-        yield from (*self._table.findings(), *self._new_rows.findings())
-        name = self._table.file.name
+        yield from (*self._listing.findings, *self._patients.findings, *self._without_images())
+        yield from self._new_rows.findings()
+        name = self._file.name
         if earlier := sum(not entry.selection for entry in entries.values()):
-            copied = "" if self._stamp else f", to be copied into {name}"
+            copied = "" if self._has_file else f", to be copied into {name}"
             yield note("earlier", f"{counted(earlier, 'earlier label')} in {self._source}{copied}")
-        for problem in () if self._stamp else self._listing.files.tables.problems[:MOST_OTHERS]:
+        for problem in () if self._has_file else self._listing.files.tables.problems[:MOST_OTHERS]:
             yield Finding("broken table", "if this table has labels, mend it first: " + problem.message, problem.hint)
-        if self._stamp and self._table.is_adopted:
-            yield note("adopted", f"{name} gets your answers and the column selection; a copy stays as {name}.old")
+        if self._has_file and self._view.table.is_adopted:
+            yield note("adopted", f"{name} gets your answers and four columns; a copy stays as {name}.old")
         if self._last.groups and self._last.groups != self._record.groups and self._had_groups:
             text = f"{name} still has the patients by {' and '.join(self._last.groups)}, which count as well"
             yield Finding("old groups", text, "if they were wrong, delete their column and repeat this command")
-        if (lost := self._last.answers - count_answers(entries)) > 0:
-            text = f"{name} has {counted(lost, 'answer')} fewer than at the end of the last session"
-            yield Finding(
-                "fewer answers", text, "if you did not delete them, a spreadsheet may have saved an old state"
-            )
+
+    def _without_images(self) -> Iterator[Finding]:
+        rows = self._labels.history.rows.items()
+        pictures = [row.picture for key, row in rows if any(row.entry) and key not in self._labels.images]
+        if paths := [own.path for own in pictures if own.sha256]:
+            text = f"rows of {self._file.name} whose files are gone, changed or left out stay as they are"
+            fix = "if a changed file still shows the same, empty its cell in sha256"
+            yield Finding("gone images", f"{text}: {examples(paths)}", fix)
+        if paths := [own.path for own in pictures if not own.sha256]:
+            text = f"rows of {self._file.name} that name no file stay as they are: {examples(paths)}"
+            yield Finding("other rows", text, "if the images are there, write their whole paths")
+
+    def _renamed(self, names: Mapping[str, str]) -> Iterator[Finding]:
+        staying = {*self._last.classes, *self._given_labels()} - names.keys()
+        for new in dict.fromkeys(names.values()):
+            old = [name for name in names if names[name] == new]
+            verb = "merged {} into {}" if new in staying or old[1:] else "renamed {} to {}"
+            yield note("renamed", verb.format(listed(old), new))
 
 
 def _with_options(last: Record, options: Options) -> Record:

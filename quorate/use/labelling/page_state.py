@@ -7,13 +7,13 @@ a random image from a chosen one.
 import os
 import threading
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any
 
 from quorate.infra.terminal.formatting import one_line, path_text, plain
 from quorate.infra.terminal.host_commands import spelled
-from quorate.schemas.errors import QuorateError
+from quorate.schemas.errors import DataError, QuorateError
 from quorate.use.labelling.learner import fewest_candidates
+from quorate.use.labelling.pictures import Picture, picture_of
 from quorate.use.labelling.session import Session
 
 SKIP = -1
@@ -36,9 +36,17 @@ class PageState:
         self._is_done = False
         self._problem = ""
 
-    def path(self, image: int) -> Path | None:
-        """Return the file of an image that has been in a batch of the page; None for any other number."""
-        return self.session.path(image) if image in self._offered else None
+    def picture(self, image: int) -> Picture | None:
+        """Return the picture of an image that has been in a batch of the page; None for any other. Raises DataError."""
+        if image not in self._offered:
+            return None
+        path = self.session.path(image)
+        self.session.look(image)
+        transform = getattr(self.session.backbone, "transform", None)  # a plugin need not inherit from Backbone
+        picture = picture_of(path, transform)
+        if not self.session.look(image):
+            raise DataError(f"{path} has changed during this sitting", hint="start again to see it")
+        return picture
 
     def current(self) -> Document:
         """Return the state, with the next batch if the last one is answered."""

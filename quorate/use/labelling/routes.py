@@ -23,7 +23,6 @@ from quorate.infra.terminal.host_commands import spelled
 from quorate.schemas.errors import DataError, QuorateError
 from quorate.use.labelling.own_browser import is_own_connection
 from quorate.use.labelling.page_state import SKIP, Document, PageState
-from quorate.use.labelling.pictures import picture_of
 from quorate.use.serving.access import check_local
 from quorate.use.serving.responses import HEADERS, Handler, page_file, refusal
 from quorate.use.serving.uploads import Limits, Uploads
@@ -147,15 +146,15 @@ class _Handlers:
 
     async def picture(self, request: Request) -> Response:
         number = request.path_params["image"]
-        path = self._state.path(int(number)) if number.isdecimal() and len(number) < 12 else None
-        if path is None:
+        if not (number.isdecimal() and len(number) < 12):
             raise HTTPException(404)
-        transform = getattr(self._state.session.backbone, "transform", None)  # a plugin need not inherit from Backbone
         try:
             async with self._decoders:
-                picture = await run_in_threadpool(picture_of, path, transform)
+                picture = await run_in_threadpool(self._state.picture, int(number))
         except DataError as e:
             raise HTTPException(422, one_line(e)) from None
+        if picture is None:
+            raise HTTPException(404)
         header = picture.header
         about = {"width": header.width, "height": header.height, "frames": header.frames, "crop": picture.crop}
         return Response(picture.content, 200, {"Quorate-Picture": json.dumps(about)}, picture.media_type)
@@ -163,11 +162,16 @@ class _Handlers:
     async def _change(self, request: Request, kind: type[Change]) -> Change:
         if request.headers.get("content-type") != "application/json":  # which no form of another page can send
             raise HTTPException(415, "send application/json")
-        async with self._uploads.body(request) as body:
-            try:
+        fields = f"send whole numbers for {', '.join(kind.model_fields)}"
+        try:
+            async with self._uploads.body(request) as body:
                 return kind.model_validate_json(body)
-            except ValidationError:
-                raise HTTPException(400, f"send whole numbers for {', '.join(kind.model_fields)}") from None
+        except ValidationError:
+            raise HTTPException(400, fields) from None
+        except HTTPException as e:
+            if e.status_code != 413:
+                raise
+            raise HTTPException(413, f"the request has over {LIMITS.upload_bytes:,} bytes: {fields}") from None
 
 
 async def _state_after(work: Callable[[], Document]) -> Response:

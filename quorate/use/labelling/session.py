@@ -2,9 +2,10 @@
 
 import threading
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass
+from itertools import count
 from pathlib import Path
 
 import numpy as np
@@ -14,16 +15,20 @@ from quorate.data.findings import Finding
 from quorate.data.reading.part_names import part_named
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.models._base import Backbone
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import derive
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.scores._scored import Estimate
 from quorate.use.labelled.source import model_names
+from quorate.use.labelling.assignments import Assignments
 from quorate.use.labelling.batches import ACTIVE, EARLIER, OPEN, RANDOM, UNUSABLE, Plan, Statuses
+from quorate.use.labelling.events import Assignment, Entry, Event, Picture, Row
+from quorate.use.labelling.history import Step
+from quorate.use.labelling.labels import Labels, Target
 from quorate.use.labelling.learner import Learner
-from quorate.use.labelling.listing import Listing
-from quorate.use.labelling.record import Journal, Record
-from quorate.use.labelling.saved_labels import SavedLabels
-from quorate.use.labelling.table import Entry
+from quorate.use.labelling.new_rows import NewRows
+from quorate.use.labelling.record import Record
+from quorate.use.labelling.table_view import TableView
 
 _STATUSES = {selection.RANDOM: RANDOM, selection.ACTIVE: ACTIVE, "": EARLIER}
 
@@ -68,40 +73,36 @@ class Progress:
         return self.last is not None
 
 
-@dataclass(frozen=True)
-class _Step:
-    """An answer: the entries that it has changed, and the batch that it was given in."""
-
-    image: int
-    before: Mapping[int, Entry]
-    after: Mapping[int, Entry]
-    plan: Plan
-
-
 class Session:
-    """The batches of an archive, and their answers. An image is a number. All threads may call it.
+    """The batches of one labeller, and the answers of all. An image is a number. All threads may call it.
 
-    record: has the classes, the size of a batch, and the batch to go on with. unusable: images that cannot get a row.
+    record: has the classes and the size of a batch. unusable: images that cannot get a row.
     findings: what the user should know at the start. columns: those of the table that the user has named, by role.
     """
 
     def __init__(
-        self, listing: Listing, labels: SavedLabels, journal: Journal, record: Record, learner: Learner,
-        *, unusable: Sequence[int], findings: Sequence[Finding],
+        self, labels: Labels, view: TableView, record: Record, learner: Learner,
+        *, labeller: str, new_rows: NewRows, findings: Sequence[Finding],
     ) -> None:  # fmt: skip
-        self.listing = listing
-        self.folder = listing.folder
-        self.table = labels.file
+        self.labels = labels
+        self.listing = labels.listing
+        self.folder = labels.listing.folder
+        self.table = view.file
         self.classes = record.classes
         self.size = record.size
         self.findings = findings
         self.record = record
-        self.unusable = unusable
-        self.columns = labels.named(record.columns)
-        self._labels = labels
-        self._journal = journal
+        self.unusable = new_rows.unusable
+        self.columns = view.table.named(record.columns)
+        self._view = view
+        self._new_rows = new_rows
         self._learner = learner
-        self._steps: list[_Step] = []
+        self._assignments = Assignments(labels, view.file, labeller)
+        self._pictures: dict[int, Picture] = {}
+        self._seen: set[int] = set()
+        self._lost: set[int] = set()
+        self._held: dict[str, int] = {}
+        self._undone = 0
         self._lock = threading.RLock()
         self._choosing = threading.Lock()
         self._scorer = ThreadPoolExecutor(1)
@@ -109,8 +110,11 @@ class Session:
         self._scored: Plan | None = None
         self._accuracy: Estimate | None = None
         self._random = _random_counts(labels.entries())
-        self._plan = self._recorded_plan()
-        self._is_outdated = False
+        self._is_logged = False
+        with labels.updating():
+            last = self._assignments.last()
+            self._plan = self._assignments.plan(last)
+        self._is_outdated = (last.size, last.model) != (record.size, record.model)
 
     @property
     def backbone(self) -> Backbone:
@@ -125,7 +129,7 @@ class Session:
     @property
     def has_open_images(self) -> bool:
         """Whether an image is left, apart from those that are known to be unreadable."""
-        closed = {*self._labels.entries(), *self.unusable, *list(self._learner.encoder.unreadable)}
+        closed = {*self.labels.entries(), *self.unusable, *self._lost, *list(self._learner.encoder.unreadable)}
         return len(closed) < len(self.listing.names)
 
     def path(self, image: int) -> Path:
@@ -136,7 +140,21 @@ class Session:
 
     def entry(self, image: int) -> Entry:
         """Return what the table says about an image."""
-        return self._labels.entry(image)
+        return self.labels.entry(image)
+
+    def look(self, image: int) -> bool:
+        """Note that a person is about to see an image, and return whether its file still holds what the answer is for.
+
+        That is the content at the first look. An image whose file has changed since, or is gone, leaves the batch.
+        """
+        picture = self.labels.picture(image)
+        with self._lock:
+            if image not in self._seen and picture.sha256:
+                self._pictures[image] = picture
+                self._seen.add(image)
+            if not picture.sha256 or picture.sha256 != self._picture(image).sha256:
+                self._lost.add(image)
+            return image not in self._lost
 
     def batch(self, timeout_s: float | None = None) -> Batch | None:
         """Return the current batch, or the next one if it is answered. None: too few images are encoded yet.
@@ -150,61 +168,72 @@ class Session:
                 self._begin_scoring()
         return batch
 
-    def whole_batch(self) -> tuple[int, ...]:
-        """Return a batch without any answer, for another tool. It stays the same until one of its images has one."""
-        if self._current().answers:
-            self.choose_anew()
-        batch = self._open_batch(None)
-        self._labels.create()
+    def whole_batch(self, file: str = "") -> tuple[int, ...]:
+        """Hand out a batch without any answer. It stays the same until one of its images has one.
+
+        file: the name by which its answers may come back.
+        """
+        self._is_outdated |= bool(self._current().answers)
+        self._is_logged = False
+        batch = self._open_batch(None, file)
+        self._view.write()  # without a table, a filled batch could pass for earlier labels
         return batch.images if batch else ()
 
-    def choose_anew(self) -> None:
-        """Replace the current batch when one is next asked for. Until then, answers for it still count as its own."""
-        self._is_outdated = True
+    def release(self, file: str) -> None:
+        """Let others have the open images of the batch that was handed out in a file. Raises StoreError."""
+        with self.labels.updating():
+            self._assignments.release(file)
+
+    def waiting(self) -> list[set[Picture]]:
+        """Return the pictures of each batch that waits for answers."""
+        with self.labels.updating():
+            return [set(batch.images) for batch in self._assignments.unfinished()]
 
     def answer(self, image: int, label: str | None) -> None:
         """Save the class of an image of the batch; None skips it. Raises ConfigError, StoreError."""
+        if label is not None and label not in self.classes:
+            raise ConfigError(f"there is no class {label!r}", hint=f"the classes are {listed(self.classes)}")
         with self._lock:
             if image not in self._plan.images:
                 raise ConfigError("that image is not in the current batch", hint="load the page again")
-            self.answer_all({image: label})
+            if not any(entry := self.entry(image)) or entry.label != (label or ""):
+                event = Event(kind="answer", by=self._assignments.labeller)
+                self.save({Target(self._picture(image), image): label}, event)
+        self._view.update()
 
-    def answer_all(self, answers: Mapping[int, str | None]) -> None:
-        """Save the answers for any images, all or none. Raises ConfigError, StoreError.
+    def save(self, answers: Mapping[Target, str | None], event: Event) -> None:
+        """Log an event with the answers for any images, all or none. Raises StoreError.
 
-        Only the turns of the current batch count as random. Any other image does when its own turn comes.
+        Only the turns of a batch count as random. Any other image does when its own turn comes.
         """
-        if unknown := [label for label in answers.values() if label is not None and label not in self.classes]:
-            raise ConfigError(f"there is no class {unknown[0]!r}", hint=f"the classes are {listed(self.classes)}")
-        with self._lock:
-            after = {image: Entry(label or "", self._selection(image)) for image, label in answers.items()}
-            after |= self._promoted(after)
-            before = {image: self.entry(image) for image in after}
-            if answers and after != before:
-                self._labels.save(after)
-                self._steps.append(_Step(next(reversed(list(answers))), before, after, self._plan))
+        with self.labels.updating():
+            plans = [self._plan, *map(self._assignments.plan, self._assignments.unfinished())]
+            turns = {image for plan in plans for image in plan.turns}
+            entries = {own: Entry(label or "", self._selection(own, turns)) for own, label in answers.items()}
+            entries |= self._promoted(entries, plans)
+            new_keys = count(self.labels.history.next_key)
+            keys = {own: next(new_keys) if (key := self.labels.key(own)) is None else key for own in entries}
+            rows = {key: self._row(key, own, entries[own]) for own, key in keys.items()}
+            self.labels.append(event.model_copy(update={"rows": rows}), {key: own.image for own, key in keys.items()})
 
     def undo(self) -> int | None:
-        """Take back the last answer of this session, and return its image. Raises StoreError.
-
-        A row that the user has edited since then stays as it is.
-        """
-        with self._lock:
-            if not self._steps:
+        """Take back the labeller's last answer, also of an earlier sitting, and return its image. Raises StoreError."""
+        with self._lock, self.labels.updating():
+            if not (step := self._last_step()):
                 return None
-            step = self._steps[-1]
-            self._labels.save({own: old for own, old in step.before.items() if self.entry(own) == step.after[own]})
-            self._steps.pop()
-            if step.plan != self._plan:
-                self._keep(step.plan, self._labels.entries())
-                self._scored = step.plan
-            return step.image
+            image = self.labels.images[step.keys[0]]
+            self._pictures[image] = self._picture(image)
+            self._go_back(step, image)
+            self._undone += 1
+        self._view.update()
+        return image
 
     def progress(self) -> Progress:
         """Return how far the work is, without waiting for anything."""
         encoder = self._learner.encoder
-        counts = Counter(entry.label for entry in self._labels.entries().values())
+        counts = Counter(entry.label for entry in self.labels.entries().values())
         is_scoring = self._scoring is not None and not self._scoring.done()
+        step = self._last_step()
         skipped = counts.pop("", 0)
         names = model_names(counts, self.classes)
         return Progress(
@@ -218,8 +247,8 @@ class Session:
             random_skipped=self._random[1],
             accuracy=self._accuracy,
             is_scoring=is_scoring,
-            last=next((step.image for step in self._steps[-1:]), None),
-            warnings=(*self._labels.warnings, *self._warnings(sorted(counts.keys() - names.keys()))),
+            last=self.labels.images.get(step.keys[0]) if step else None,
+            warnings=(*self._view.warnings, *self._warnings(sorted(counts.keys() - names.keys()))),
         )
 
     def wait_for_accuracy(self) -> None:
@@ -227,34 +256,51 @@ class Session:
         wait([self._begin_scoring()])
 
     def close(self) -> None:
-        """End the threads, and note how many answers there are. Raises StoreError."""
+        """End the threads."""
         self._learner.encoder.stop()
         self._scorer.shutdown(cancel_futures=True)
-        entries = self._labels.entries()
-        self._random = _random_counts(entries)
-        self._journal.keep(self.record.model_copy(update={"answers": count_answers(entries)}))
+        self._random = _random_counts(self.labels.entries())
 
-    def _open_batch(self, timeout_s: float | None) -> Batch | None:
+    def _open_batch(self, timeout_s: float | None, file: str | None = None) -> Batch | None:
         with self._choosing:
-            while self._is_outdated or not self._current().open:
-                steps = len(self._steps)
-                entries = self._labels.entries()
-                if not (plan := self._next_plan(entries, timeout_s)):
+            while not self._has_claimed(file):
+                undone = self._undone
+                if not (plan := self._next_plan(timeout_s)):
                     return None
-                with self._lock:
-                    if len(self._steps) >= steps:  # else an answer was taken back meanwhile
-                        self._keep(plan, entries)
-                        self._is_outdated = False
-                        break
+                with self._lock, self.labels.updating():
+                    is_free = not self._assignments.is_taken(plan) and not any(any(self.entry(i)) for i in plan.images)
+                    if is_free and undone == self._undone:  # else an answer was taken back meanwhile
+                        self._keep(plan, file)
+                        if not plan.images:
+                            break
             return self._current()
+
+    def _has_claimed(self, file: str | None) -> bool:
+        """Whether the current batch goes on. That of an earlier sitting does if nobody else has taken it."""
+        with self._lock, self.labels.updating():
+            if self._is_outdated or not self._current().open:
+                return False
+            if not self._is_logged and not self._assignments.is_taken(self._plan):
+                self._keep(self._plan, file)
+            return self._is_logged
 
     def _current(self) -> Batch:
         with self._lock:
             entries = {image: self.entry(image) for image in self._plan.images}
-            return Batch(self._plan.images, {image: own.label or None for image, own in entries.items() if any(own)})
+            images = tuple(image for image, entry in entries.items() if any(entry) or image not in self._lost)
+            return Batch(images, {image: own.label or None for image, own in entries.items() if any(own)})
 
-    def _next_plan(self, entries: Mapping[int, Entry], timeout_s: float | None) -> Plan | None:
-        status = statuses(len(self.listing.names), entries, self.unusable)
+    def _next_plan(self, timeout_s: float | None) -> Plan | None:
+        """The images that others hold count as answered, so that the random order and the choice go on behind them."""
+        with self.labels.updating():
+            entries = self.labels.entries()
+            others = self._assignments.of_others()
+        status = statuses(len(self.listing.names), entries, [*self.unusable, *self._lost])
+        held = {name: sum(image not in entries for image in plan.images) for name, plan in others.items()}
+        for plan in others.values():
+            status[[image for image in plan.images if image not in entries]] = ACTIVE
+        status[[image for plan in others.values() for image in plan.turns]] = RANDOM
+        self._held = {} if (status == OPEN).any() else held
         if not (status == OPEN).any():
             return Plan()
         self._learner.encoder.start()
@@ -264,7 +310,7 @@ class Session:
 
     def _begin_scoring(self) -> Future[None]:
         """Bring the figures of the random images up to date. The accuracy follows from another thread."""
-        entries = self._labels.entries()
+        entries = self.labels.entries()
         self._random = _random_counts(entries)
         self._learner.encoder.start()
         if self._scoring:
@@ -272,44 +318,73 @@ class Session:
         self._scoring = self._scorer.submit(self._score, entries)
         return self._scoring
 
-    def _keep(self, plan: Plan, entries: Mapping[int, Entry]) -> None:
-        if plan == self._plan:
-            return
-        names = self.listing.names
-        images, turns = (tuple(names[image] for image in own) for own in (plan.images, plan.turns))
-        answers = count_answers(entries)
-        changes = {"images": images, "turns": turns, "answers_before": answers, "answers": answers}
-        record = self.record.model_copy(update=changes)
-        self._journal.keep(record)
-        self.record = record
+    def _keep(self, plan: Plan, file: str | None = None) -> None:
+        """Make a batch the current one, and log what its files hold. file: in which it is handed out."""
+        if plan != self._plan or not self._is_logged:
+            unseen = [image for image in plan.images if image not in self._seen]
+            self._pictures |= {image: self.labels.picture(image) for image in unseen}
+            self._lost |= {image for image in unseen if not self._pictures[image].sha256}
+            images, turns = (tuple(map(self._picture, own)) for own in (plan.images, plan.turns))
+            batch = Assignment(images=images, turns=turns, size=self.size, model=self.record.model, file=file)
+            self._assignments.keep(batch, plan)
         self._plan = plan
+        self._is_logged = True
+        self._is_outdated = False
 
-    def _recorded_plan(self) -> Plan:
-        """The batch of the last session. It does not count if answers before it were deleted."""
-        if count_answers(self._labels.entries()) < self.record.answers_before:
-            return Plan()
-        places = self.listing.places
-        images, turns = (
-            [places[name] for name in own if name in places] for own in (self.record.images, self.record.turns)
-        )
-        return Plan(tuple(images), tuple(turns))
+    def _picture(self, image: int) -> Picture:
+        """What an answer for an image is about."""
+        if row := self.labels.row(image):
+            return row.picture
+        return self._pictures.get(image) or self.labels.picture(image)
 
-    def _selection(self, image: int) -> str:
+    def _row(self, key: int, target: Target, entry: Entry) -> Row:
+        row = self.labels.history.rows.get(key, Row(target.picture))
+        if target.image is None or key in self.labels.images:
+            return row._replace(entry=entry)
+        others = self._new_rows.values(target.image)
+        return Row(target.picture._replace(path=self.labels.cells.cell(target.image)), entry, others)
+
+    def _selection(self, target: Target, turns: set[int]) -> str:
         """An image that has an answer keeps its selection."""
-        if any(entry := self.entry(image)):
+        if any(entry := self.labels.entry_of(target)):
             return entry.selection
-        return selection.RANDOM if image in self._plan.turns else selection.ACTIVE
+        is_turn = target.image in turns or self._assignments.is_turn(target.picture)
+        return selection.RANDOM if is_turn else selection.ACTIVE
 
-    def _promoted(self, new: Mapping[int, Entry]) -> dict[int, Entry]:
+    def _promoted(self, new: Mapping[Target, Entry], plans: Iterable[Plan]) -> dict[Target, Entry]:
         """The chosen images that become random ones, because all turns before theirs have an answer."""
+        targets = {target.image: target for target in new}
         promoted = {}
-        for image in self._plan.turns:
-            entry = new.get(image, self.entry(image))
-            if not any(entry):
-                break
-            if entry.selection == selection.ACTIVE:
-                promoted[image] = Entry(entry.label, selection.RANDOM)
+        for plan in plans:
+            for image in plan.turns:
+                entry = new[targets[image]] if image in targets else self.entry(image)
+                if not any(entry):
+                    break
+                if entry.selection == selection.ACTIVE:
+                    target = targets.get(image) or Target(self._picture(image), image)
+                    promoted[target] = Entry(entry.label, selection.RANDOM)
         return promoted
+
+    def _last_step(self) -> Step | None:
+        """Undo passes over an answer whose image is gone, or whose label somebody has changed since."""
+        history = self.labels.history
+        for step in reversed(history.steps[self._assignments.labeller]):
+            key = step.keys[0]
+            given = history.entry_at(key, history.numbers[step.id])
+            if key in self.labels.images and history.rows[key].entry.label == given.label:
+                return step
+        return None
+
+    def _go_back(self, step: Step, image: int) -> None:
+        """Return to the batch of an answer, without the images that others hold, and take the answer back."""
+        plan = self._assignments.plan(step.batch)
+        free = [own for own in plan.images if not self._assignments.is_taken(Plan((own,)))]
+        plan = Plan(tuple(dict.fromkeys([*free, image])), plan.turns)
+        self._keep(plan)
+        self._scored = plan
+        rows = self.labels.history.before(step)
+        event = Event(kind="undo", by=self._assignments.labeller, refers_to=step.id, rows=rows)
+        self.labels.append(event)
 
     def _classes_of(self, entries: Mapping[int, Entry]) -> dict[int, int]:
         names = model_names({entry.label for entry in entries.values()} - {""}, self.classes)
@@ -319,7 +394,7 @@ class Session:
     def _score(self, entries: Mapping[int, Entry]) -> None:
         status = statuses(len(self.listing.names), entries, self.unusable)
         may_test = np.isin(status, (RANDOM, EARLIER))
-        training = [image for image, cell in self._labels.values("split").items() if part_named(cell) == "train"]
+        training = [image for image, cell in self._view.values("split").items() if part_named(cell) == "train"]
         may_test[training] &= status[training] == RANDOM
         self._learner.is_ready(status, self.size, None)
         self._accuracy = self._learner.accuracy(self._classes_of(entries), may_test)
@@ -328,6 +403,13 @@ class Session:
         warnings = []
         if unknown:
             warnings.append(f"{self.table.name} has the new class {listed(unknown)}; start again to use it")
+        if self._lost:
+            warnings.append(f"{counted(len(self._lost), 'file')} changed during this sitting; start again to see them")
+        for name, number in self._held.items():
+            cure = advise("to take them over, add {}", Flag("labeller", name))
+            warnings += [advise("the batch of {} still has {} ({})", name, counted(number, "image"), cure)] * bool(
+                number
+            )
         if reasons := list(self._learner.encoder.unreadable.values()):
             warnings.append(f"{counted(len(reasons), 'image')} cannot be read, such as: {reasons[0]}")
         if self._scoring and self._scoring.done() and not self._scoring.cancelled() and self._scoring.exception():
@@ -341,11 +423,6 @@ def statuses(count: int, entries: Mapping[int, Entry], unusable: Sequence[int]) 
     status[list(unusable)] = UNUSABLE
     status[list(entries)] = [_STATUSES[entry.selection] for entry in entries.values()]
     return status
-
-
-def count_answers(entries: Mapping[int, Entry]) -> int:
-    """Return how many entries are answers, and not earlier labels."""
-    return sum(bool(entry.selection) for entry in entries.values())
 
 
 def _random_counts(entries: Mapping[int, Entry]) -> tuple[int, int]:

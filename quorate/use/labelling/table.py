@@ -2,13 +2,14 @@
 
 import csv
 import io
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import NamedTuple, Self
 
-from quorate.data.findings import Finding, examples
 from quorate.data.reading.cells import NO_LABEL
+from quorate.data.reading.stored_hashes import HASH_COLUMN, SIZE_COLUMN
 from quorate.data.reading.tables import is_group_name, plain
 from quorate.data.selection import ACTIVE, RANDOM, SELECTION_COLUMN
 from quorate.discovery.propose.columns import PERSON, ROLE_NAMES, Columns
@@ -19,28 +20,34 @@ from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import normalise_name
 from quorate.schemas.validation_errors import shorten
+from quorate.use.labelling.events import Entry, Picture, Row
 from quorate.use.labelling.listing import Listing, PathCells
 
 ROLES = ("group", "owner", "domain", "split")
 """What else a table may say about an image."""
 
+REVISION_COLUMN = "log_entry"
+"""Has the id of the event that a row shows, by which an old copy of the table is known."""
+
+_OWN = (SELECTION_COLUMN, HASH_COLUMN, SIZE_COLUMN, REVISION_COLUMN)
+_HASH = re.compile("(?:[0-9a-f]{64})?")
 _ELSEWHERE = advise("name a new table with {}", Flag("to", "FILE.csv"))
 
-Row = tuple[str, ...]
+Cells = tuple[str, ...]
 
 
-class Entry(NamedTuple):
-    """What the table says about an image. With a selection but no label, it was skipped. With neither, it is open."""
+class Line(NamedTuple):
+    """What a row of the file says. revision: its cell in REVISION_COLUMN."""
 
-    label: str = ""
-    selection: str = ""
+    row: Row
+    revision: str
 
 
 @dataclass(frozen=True)
 class Text:
     """The rows of a table at one moment. has_mark: the file began with a byte-order mark."""
 
-    rows: Sequence[Row | None]
+    rows: Sequence[Cells | None]
     separator: str = ","
     line_end: str = "\n"
     has_mark: bool = False
@@ -55,42 +62,37 @@ class Text:
 
 
 class LabelTable:
-    """The rows of a table, and the images that they name. Raises DataError.
+    """A table as it was read, and what it looks like with the rows of the log. Raises DataError.
 
-    top: the place of the header among the rows. columns: by role. entries: of the images that are not open.
-    strangers: the path cells that name no image of the archive. is_adopted: it had no column `selection` yet.
-    has_new_groups: it has groups that its file lacks.
+    top: the place of the header among the rows. columns: by role. lines: the rows with a path, by their places.
+    is_adopted: it had no column `selection` yet. unfinished: the place of a last row that lacks cells and its end.
     """
 
-    def __init__(self, file: Path, listing: Listing, text: Text, top: int, columns: Mapping[str, int]) -> None:
+    def __init__(self, file: Path, text: Text, top: int, columns: Mapping[str, int], *, is_ended: bool = True) -> None:
         self.file = file
+        self.as_read = text
         self.columns = dict(columns)
-        self.entries: dict[int, Entry] = {}
-        self.strangers: list[str] = []
         self.is_adopted = SELECTION_COLUMN not in columns
-        self.has_new_groups = False
-        self._cells = PathCells(listing, file.parent)
-        self._text = text
+        self.has_hashes = HASH_COLUMN in columns
         self._rows = list(text.rows)
         self._top = top
-        self._places: dict[int, int] = {}
-        self._added: set[int] = set()
-        for place in range(top + 1, len(self._rows)):
-            self._read_row(place)
-        self._add_column(SELECTION_COLUMN)
+        self._roles = [role for role in ROLES if role in columns]
+        self.unfinished = None if is_ended or not self._is_short(len(self._rows) - 1) else len(self._rows) - 1
+        self.lines = {place: line for place in range(top + 1, len(self._rows)) if (line := self._line(place))}
+        for role in _OWN:
+            self._add_column(role)
 
     @classmethod
-    def new(cls, file: Path, listing: Listing, rows: Mapping[int, Mapping[str, str]], *, has_groups: bool) -> Self:
-        """Return a table that has no file yet. rows: the earlier label and the ROLES of some images."""
-        present = {role for values in rows.values() for role, value in values.items() if value}
-        present |= {"group"} if has_groups else set()
+    def new(cls, file: Path, listing: Listing, rows: Mapping[int, Mapping[str, str]], roles: Iterable[str]) -> Self:
+        """Return a table that has no file yet. rows: the earlier label and the ROLES of some images. roles: further."""
+        present = {*roles, *(role for values in rows.values() for role, value in values.items() if value)}
         header = ("path", "label", *(role for role in ROLES if role in present), SELECTION_COLUMN)
         cells = PathCells(listing, file.parent)
         body = [
             (cells.cell(image), *(kept_as_text(values.get(role, "")) for role in header[1:]))
             for image, values in rows.items()
         ]
-        return cls(file, listing, Text([header, *body]), 0, {title: place for place, title in enumerate(header)})
+        return cls(file, Text([header, *body]), 0, {title: place for place, title in enumerate(header)})
 
     @classmethod
     def read(cls, file: Path, listing: Listing) -> Self:
@@ -106,113 +108,113 @@ class LabelTable:
             titles = _discovered_titles(file, listing, _header(table))
             table = _open(file, titles, encoding)
         text = Text(_verbatim(table), table.separator, *_style(table))
-        return cls(file, listing, text, table.top - 1, _columns(table, titles))
+        return cls(file, text, table.top - 1, _columns(table, titles), is_ended=table.data.endswith((b"\n", b"\r")))
 
     def named(self, columns: Mapping[str, str | None]) -> dict[str, str]:
         """Return those of the user's columns that this table has. Others are of a table that it was copied from."""
-        return _named_in(map(plain, self._rows[self._top] or ()), columns)
+        return _named_in(map(plain, self._titles), columns)
 
-    def values(self, role: str) -> dict[int, str]:
-        """Return the filled cells of a column, by image."""
-        cells = ((image, self._cell(place, role)) for image, place in self._places.items())
-        return {image: without_marks(cell) for image, cell in cells if cell} if role in self.columns else {}
+    def open_places(self) -> dict[str, int]:
+        """Return the places of the rows without an entry, by their paths."""
+        return {line.row.picture.path: place for place, line in self.lines.items() if not any(line.row.entry)}
 
-    def set(self, image: int, entry: Entry, others: Mapping[str, str]) -> None:
-        """Change the row of an image, or add one. others: the values of its ROLES, for cells that are empty."""
-        if any(entry):
-            self.entries[image] = entry
-        else:
-            self.entries.pop(image, None)
-        if image in self._added and not any(entry):
-            self._added.remove(image)
-            self._rows[self._places.pop(image)] = None
-        elif any(entry) or image in self._places:
-            place = self._place_of(image)
-            self._write(place, {"label": kept_as_text(entry.label), SELECTION_COLUMN: entry.selection})
-            self._fill(place, others)
+    def remove(self, place: int) -> None:
+        """Leave out a row."""
+        self._rows[place] = None
+        del self.lines[place]
 
-    def fill_groups(self, cells: Sequence[str]) -> None:
-        """Give each row without a group that of its image. The table gets the column if there are any."""
-        if any(cells):
-            self.has_new_groups = any(cells[image] for image in self._places.keys() - self.values("group").keys())
-            self._add_column("group")
-            for image, place in self._places.items():
-                self._fill(place, {"group": cells[image]})
+    def fill_groups(self, groups: Mapping[int, str]) -> None:
+        """Add the column of the groups, and fill its empty cells. groups: by the places of the rows."""
+        self._add_column("group")
+        for place, group in groups.items():
+            self._rows[place] = self._changed(self._rows[place] or (), {}, [("group", group)])
 
-    def text(self) -> Text:
-        """Return the present rows. Later changes do not affect them."""
-        return Text(list(self._rows), self._text.separator, self._text.line_end, self._text.has_mark)
+    def showing(self, rows: Mapping[int, Row], places: Mapping[int, int], revision: str) -> Text:
+        """Return the table with the rows of the log. places: of those that it has. Others fill an open row."""
+        cells = [*self._rows]
+        taken = set(places.values())
+        free = {path: place for path, place in self.open_places().items() if place not in taken}
+        for key, row in rows.items():
+            place = places.get(key)
+            if place is None and any(row.entry):
+                place = free.pop(row.picture.path, None)
+            if place is not None:
+                cells[place] = self._shown(row, revision, cells[place] or (), self.lines[place].row)
+            elif any(row.entry):
+                cells.append(self._shown(row, revision, (), Row(Picture(""))))
+        return replace(self.as_read, rows=cells)
 
-    def __len__(self) -> int:
-        return len(self._rows)
+    @property
+    def _titles(self) -> Cells:
+        return self._rows[self._top] or ()
 
-    def findings(self) -> Iterator[Finding]:
-        """Yield a warning if rows name no image."""
-        if self.strangers:
-            text = f"rows of {self.file.name} that name no image of the folder stay as they are"
-            yield Finding("other rows", f"{text}: {examples(self.strangers)}")
+    def _shown(self, row: Row, revision: str, cells: Cells, before: Row) -> Cells | None:
+        """A label keeps its spelling. A row that has lost its entry stays only if it says something else."""
+        path, sha256, size = row.picture
+        values = {HASH_COLUMN: sha256, SIZE_COLUMN: "" if size is None else str(size), REVISION_COLUMN: revision}
+        values = values | {"path": path} if any(row.entry) else dict.fromkeys(values, "")
+        values[SELECTION_COLUMN] = row.entry.selection
+        if row.entry.label != before.entry.label:
+            values["label"] = kept_as_text(row.entry.label)
+        cells = self._changed(cells, values, row.others)
+        is_empty = any(before.entry) and not any(row.entry) and sum(map(bool, cells)) == 1
+        return None if is_empty else cells
 
-    def _read_row(self, place: int) -> None:
-        row = self._rows[place] or ()
-        if any(cell.strip() for cell in row[len(self._rows[self._top] or ()) :]):
-            hint = f"a cell that contains {self._text.separator!r} needs quotation marks"
+    def _changed(self, cells: Cells, values: Mapping[str, str], defaults: Iterable[tuple[str, str]] = ()) -> Cells:
+        row = [*cells, *[""] * (len(self._titles) - len(cells))]
+        for role, value in defaults:
+            if role in self.columns and not row[self.columns[role]].strip():
+                row[self.columns[role]] = kept_as_text(value)
+        for role, value in values.items():
+            row[self.columns[role]] = value
+        return tuple(row)
+
+    def _is_short(self, place: int) -> bool:
+        cells = self._rows[place] or ()
+        revisions = {len(self._cell(own or (), REVISION_COLUMN)) for own in self._rows[self._top + 1 :]}
+        is_cut = len(cells) < len(self._titles) or len(self._cell(cells, REVISION_COLUMN)) < max(revisions, default=0)
+        return place > self._top and is_cut and bool(self._cell(cells, "path"))
+
+    def _line(self, place: int) -> Line | None:
+        cells = self._rows[place] or ()
+        if any(cell.strip() for cell in cells[len(self._titles) :]):
+            hint = f"a cell that contains {self.as_read.separator!r} needs quotation marks"
             raise DataError(f"{self.file}: row {place + 1} has more cells than the header", hint=hint)
-        if not (cell := self._cell(place, "path")):
-            return
-        entry = self._entry(place)
-        image = self._cells.exact(cell)
-        if image is None and len(images := self._cells.candidates(cell)) == 1:
-            image = images[0]
-            if entry.selection or cell.startswith("../"):  # the image or the table has moved
-                self._write(place, {"path": self._cells.cell(image)})
-        if image is None:
-            self.strangers.append(cell)
-        elif image not in self.entries:
-            self._places[image] = place
-            self.entries |= {image: entry} if any(entry) else {}
+        if not (path := self._cell(cells, "path")) or "\0" in path:
+            return None
+        label = normalise_name(self._cell(cells, "label"))
+        selection, sha256 = self._own_cells(place, cells)
+        size = self._cell(cells, SIZE_COLUMN)
+        picture = Picture(path, sha256, int(size) if size.isdecimal() and len(size) < 19 else None)
+        others = tuple((role, without_marks(cell)) for role in self._roles if (cell := self._cell(cells, role)))
+        row = Row(picture, Entry("" if label in NO_LABEL else label, selection), others)
+        return Line(row, self._cell(cells, REVISION_COLUMN))
 
-    def _entry(self, place: int) -> Entry:
-        label = normalise_name(self._cell(place, "label"))
-        selection = self._cell(place, SELECTION_COLUMN).lower()
+    def _own_cells(self, place: int, cells: Cells) -> tuple[str, str]:
+        """The selection and the hash."""
+        selection = self._cell(cells, SELECTION_COLUMN).lower()
+        sha256 = self._cell(cells, HASH_COLUMN).lower()
         if selection not in ("", RANDOM, ACTIVE):
-            message = f"{self.file}: row {place + 1}: {SELECTION_COLUMN} is {shorten(selection)!r}"
-            raise DataError(message, hint=f"it must be {RANDOM}, {ACTIVE} or empty; rename the column if it is yours")
-        return Entry("" if label in NO_LABEL else label, selection)
+            column, cell, right = SELECTION_COLUMN, selection, f"{RANDOM}, {ACTIVE}"
+        elif not _HASH.fullmatch(sha256):
+            column, cell, right = HASH_COLUMN, sha256, "the hash of the file"
+        else:
+            return selection, sha256
+        if place == self.unfinished and REVISION_COLUMN in self.columns:
+            return "", ""
+        hint = f"it must be {right} or empty; rename the column if it is yours"
+        raise DataError(f"{self.file}: row {place + 1}: {column} is {shorten(cell)!r}", hint=hint)
 
-    def _cell(self, place: int, role: str) -> str:
-        row = self._rows[place] or ()
-        column = self.columns.get(role, len(row))
-        return row[column].strip() if column < len(row) else ""
-
-    def _place_of(self, image: int) -> int:
-        if image not in self._places:
-            self._places[image] = len(self._rows)
-            self._added.add(image)
-            self._rows.append(())
-            self._write(self._places[image], {"path": self._cells.cell(image)})
-        return self._places[image]
-
-    def _fill(self, place: int, values: Mapping[str, str]) -> None:
-        wanted = (role for role, value in values.items() if value and role in self.columns)
-        if cells := {role: kept_as_text(values[role]) for role in wanted if not self._cell(place, role)}:
-            self._write(place, cells)
-
-    def _write(self, place: int, cells: Mapping[str, str]) -> None:
-        row = list(self._rows[place] or ())
-        row += [""] * (len(self._rows[self._top] or ()) - len(row))
-        for role, cell in cells.items():
-            row[self.columns[role]] = cell
-        self._rows[place] = tuple(row)
+    def _cell(self, cells: Cells, role: str) -> str:
+        column = self.columns.get(role, len(cells))
+        return cells[column].strip() if column < len(cells) else ""
 
     def _add_column(self, role: str) -> None:
-        if role in self.columns:
-            return
-        header = self._rows[self._top] or ()
-        self.columns[role] = len(header)
-        self._rows[self._top] = (*header, role)
-        for place in range(self._top + 1, len(self._rows)):
-            if self._rows[place]:
-                self._write(place, {})
+        if role not in self.columns:
+            self.columns[role] = len(self._titles)
+            self._rows[self._top] = (*self._titles, role)
+            body = self._rows[self._top + 1 :]
+            self._rows[self._top + 1 :] = [cells and self._changed(cells, {}) for cells in body]
 
 
 def other_kind(source: Path, target: str, hint: str) -> DataError:
@@ -273,14 +275,14 @@ def _columns(table: Table, titles: Mapping[str, str]) -> dict[str, int]:
         "owner": [title for title in header if ROLE_NAMES["client"].fullmatch(title)],
         "domain": [title for title in header if title == "domain"],
         "split": [title for title in header if ROLE_NAMES["split"].fullmatch(title)],
-        SELECTION_COLUMN: [title for title in header if title == SELECTION_COLUMN],
+        **{role: [title for title in header if title == plain(role)] for role in _OWN},
     }
     columns = {role: header.index(plain(title)) for role, title in titles.items()}
     found = {role: header.index(own[0]) for role, own in fitting.items() if own}
     return {role: place for role, place in found.items() if place not in columns.values()} | columns
 
 
-def _verbatim(table: Table) -> list[Row]:
+def _verbatim(table: Table) -> list[Cells]:
     """All rows, also empty ones, with the blanks at the end of their cells."""
     for _ in table.rows():  # names what is broken
         pass
