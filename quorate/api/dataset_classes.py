@@ -1,236 +1,222 @@
-"""Names the labels that `quorate.train` gets, from the datasets' own names and from its argument `classes`."""
+"""Names the labels that `quorate.train` gets, from the datasets' own names and its arguments `classes` and `rename`."""
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from pathlib import Path
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
-from torchvision.datasets.folder import DatasetFolder, ImageFolder, default_loader
-
+from quorate.api import dataset_numbers
+from quorate.api.dataset_numbers import NAME_THE_ITEMS, Label, Names, Numbering, moved, numbers_of
 from quorate.data.reading.cells import parse_cell
 from quorate.infra.terminal.formatting import listed
 from quorate.schemas.errors import DataError
-from quorate.schemas.names import reading
+from quorate.schemas.names import alike, matching_name, normalise_name, separator_variants
 
 Classes = Sequence[str] | Mapping[Any, str] | None
 """The names of the classes in the order of their numbers, or new names by the old names or numbers."""
 
-Label = int | str
-
-
-@dataclass
-class Naming:
-    """Names the labels of the datasets that number their classes alike. index: its place among all namings.
-
-    own: the datasets' names, by number. given: `classes`, by number or by old name.
-    folders: the folder that an image with this number came from, if a subclass of ImageFolder has chosen the number.
-    is_certain: the labels are known to be the numbers of `own`.
-    """
-
-    index: int
-    own: dict[int, str]
-    given: dict[str, str]
-    folders: dict[int, str]
-    is_certain: bool
-    used: set[Label] = field(default_factory=set)
-
-    @property
-    def count(self) -> int:
-        """The length of a multi-hot vector; 0 if there are no names."""
-        return len(self.own or self.given)
-
-    def add(self, label: Label) -> str:
-        """Note that an item has this label, and return its likely name. Raises DataError if it can have none."""
-        if isinstance(label, int) and label not in self.own and str(label) not in self.given:
-            hint = "name all classes in the order of their numbers, as in classes=['cat', 'dog']"
-            hint = hint if label >= 0 else "leave out items without a label"
-            raise DataError(f"label {label} has no name, which CLIP needs for its prompt", hint=hint)
-        name = self._by_dataset(label)
-        if isinstance(label, str) and not self._is_listed(name):
-            raise DataError(f"its class {name!r} is not in `classes`", hint=_add_or_rename(name))
-        self.used.add(label)
-        return name
-
-    def names(self) -> dict[Label, str]:
-        """Return the name of each label that was added. Raises DataError."""
-        names = {label: self._by_dataset(label) for label in self.used}
-        if self._takes_classes():
-            names |= {number: self.given[str(number)] for number in self._numbers}
-        if lacking := sorted(name for name in names.values() if not self._is_listed(name)):
-            message = f"the dataset's own class {lacking[0]!r} is not in `classes`"
-            raise DataError(message, hint=_add_or_rename(lacking[0]))
-        return {label: str(parse_cell("label", name, "")) for label, name in names.items()}
-
-    def warning(self) -> str | None:
-        """Say which names count, if the dataset disagrees with `classes` or with itself."""
-        if differing := self._differing():
-            number = differing[0]
-            own = self.own[number]
-            given = self.given[str(number)]
-            said = f"label {number} is {own!r} in the dataset, but {given!r} in `classes`"
-            if self._takes_classes():
-                return f"{said}; `classes` counts, because the dataset's names do not fit"
-            return (
-                f"{said}; the dataset's order counts. If that is right, leave out `classes`. "
-                "To use your order, pass the items without the dataset's names, as in (item for item in dataset)"
-            )
-        if any(str(number) in self.given for number in self._numbers):
-            return None
-        cure = "if the labels have other numbers, pass their names in that order, as in classes=['cat', 'dog']"
-        for number, folder in self.folders.items():
-            if self.own.get(number, folder) != folder:
-                return f"an image of the folder {folder!r} has label {number}, which is {self.own[number]!r}; {cure}"
-        numbers = self._numbers
-        if not self.is_certain and 1 < len(numbers) <= len(self.own) / 2 and numbers == list(range(len(numbers))):
-            names = listed([self.own[number] for number in numbers], 3)
-            return f"the labels use only {len(numbers)} of the dataset's {len(self.own)} names, {names}; {cure}"
-        return None
-
-    @property
-    def _numbers(self) -> list[int]:
-        """The labels that the dataset has a name for."""
-        return sorted(label for label in self.used if isinstance(label, int) and label in self.own)
-
-    def _by_dataset(self, label: Label) -> str:
-        name = self.own.get(label, str(label)) if isinstance(label, int) else label
-        return self.given.get(name, name)
-
-    def _is_listed(self, name: str) -> bool:
-        """Numbers must name every class, or they could be mistaken for the names of folders such as 1, 2 and 3."""
-        return "0" not in self.given or name in self.given.values()
-
-    def _differing(self) -> list[int]:
-        """The numbers that `classes` names otherwise. If it has the dataset's name as a key, it renames that class."""
-        both = (number for number in self._numbers if str(number) in self.given and self.own[number] not in self.given)
-        return [number for number in both if self.own[number] != self.given[str(number)]]
-
-    def _takes_classes(self) -> bool:
-        """Whether `classes` names all labels, and the dataset's names cannot be meant."""
-        numbers = self._numbers
-        if not all(str(number) in self.given and not self.own[number].isdecimal() for number in numbers):
-            return False
-        if self.folders and all(self.given.get(str(number)) == folder for number, folder in self.folders.items()):
-            return True
-        if all(self._is_listed(self._by_dataset(number)) for number in numbers):
-            return False
-        if self._may_lack_classes():
-            return False
-        # A list of the same length that moves some names is more likely a slip than another numbering.
-        places = {reading(name): number for number, name in self.given.items()}
-        is_moved = any(places.get(reading(self.own[number]), str(number)) != str(number) for number in numbers)
-        return not (is_moved and (self.is_certain or len(self.own) == len(self.given)))
-
-    def _may_lack_classes(self) -> bool:
-        """Whether the dataset has other classes than `classes`, so that their numbers cannot be matched."""
-        has_more_labels = any(isinstance(label, int) and label not in self.own for label in self.used)
-        is_shorter = len(self.own) < len(self.given) and not has_more_labels
-        return is_shorter or (self.is_certain and len(self.own) != len(self.given))
+IN_ORDER = "name all classes in the order of their numbers, as in classes=['cat', 'dog']"
 
 
 class ClassNames:
-    """The argument `classes`, and the namings of all datasets that were read with it."""
+    """The arguments `classes` and `rename`, and the numberings of all datasets that were read with them."""
 
-    def __init__(self, classes: Classes) -> None:
+    def __init__(self, classes: Classes = None, rename: Mapping[Any, Any] | None = None) -> None:
         pairs: list[tuple[object, object]]
         pairs = list(classes.items() if isinstance(classes, Mapping) else enumerate(classes or ()))
         if all(isinstance(new, int) and not str(old).isdecimal() for old, new in pairs):  # as in `class_to_idx`
             pairs = [(number, name) for name, number in pairs]
         self._given = {str(old): str(new) for old, new in pairs}
-        self.namings: list[Naming] = []
-        self._warned: set[str] = set()
+        self._numbered = {int(old): new for old, new in self._given.items() if old.removeprefix("-").isdecimal()}
+        self._rename = {normalise_name(str(old)): str(new) for old, new in (rename or {}).items()}
+        self._listed = set(map(self._renamed, self._given.values()))
+        self._numberings: list[Numbering] = []
+        self._settled: list[dict[Label, str]] = []
 
-    def of_dataset(self, dataset: Any) -> Naming:
-        """Return the naming for a dataset of torch, or any iterable."""
-        if getattr(dataset, "target_transform", None):  # it may give the labels other numbers
-            return self.numbered(None)
-        names = _own_names(dataset)
-        is_folder = isinstance(dataset, DatasetFolder)
-        is_certain = is_folder and type(dataset).__getitem__ is DatasetFolder.__getitem__
-        folders = _folders(dataset) if is_folder and not is_certain else {}
-        return self.numbered(names, folders, is_certain=is_certain)
+    def numbering(self, where: str, source: Any, names: Names) -> Numbering:
+        """Return a new numbering for a dataset with these names."""
+        self._numberings.append(Numbering(len(self._numberings), where, source, names))
+        return self._numberings[-1]
 
-    def numbered(self, names: Any, folders: dict[int, str] | None = None, *, is_certain: bool = False) -> Naming:
-        """Return the naming for a dataset with these names, in their order or by their numbers."""
-        own = {number: str(name) for number, name in _by_number(names).items()}
-        folders = folders if folders and set(folders.values()) <= set(own.values()) else {}
-        for naming in self.namings:
-            if (naming.own, naming.folders, naming.is_certain) == (own, folders, is_certain):
-                return naming
-        self.namings.append(Naming(len(self.namings), own, self._given, folders, is_certain))
-        return self.namings[-1]
+    def vector_length(self, numbering: Numbering) -> int:
+        """Return the length of a multi-hot vector; 0 if there are no names."""
+        return len(numbering.names or self._numbered)
+
+    def add(self, numbering: Numbering, label: Label) -> str:
+        """Note that an item has this label, and return its likely name. Raises DataError if it can have none."""
+        if isinstance(label, int) and label not in numbering.names and label not in self._numbered:
+            raise _without_name(numbering, label, "")
+        name = self._by_dataset(numbering.names.get(label, str(label)) if isinstance(label, int) else label)
+        if isinstance(label, str) and not self._is_listed(name):
+            raise DataError(f"its class {name!r} is not in `classes`", hint=_add_or_rename(name))
+        numbering.used.add(label)
+        return self._renamed(name)
 
     def names(self) -> list[dict[Label, str]]:
-        """Return the names of each naming's labels. Raises DataError if one class would get two names."""
-        names = [naming.names() for naming in self.namings]
-        renamed: dict[str, str] = {}
-        for naming, own in zip(self.namings, names, strict=True):
-            repeats = Counter(naming.own.values())  # ImageNet has two classes called crane
-            for number, old in naming.own.items():
-                is_plain = number in own and not naming.folders and repeats[old] == 1
-                if is_plain and renamed.setdefault(old, own[number]) != own[number]:
-                    message = f"`classes` would call the class {old!r} both {renamed[old]!r} and {own[number]!r}"
-                    hint = f"the datasets number their classes differently; rename each, as in classes={{{old!r}: NEW}}"
-                    raise DataError(message, hint=hint)
+        """Return the names of each numbering's labels. Raises DataError if one may be wrong, or two may be one."""
+        chosen = self._chosen()
+        names = [
+            {label: self._final(chosen[own][label] if isinstance(label, int) else self._by_dataset(label))
+             for label in own.used}
+            for own in self._numberings
+        ]  # fmt: skip
+        if names[: len(self._settled)] != self._settled:
+            raise DataError("`test` has labels that do not fit the owners' names", hint=NAME_THE_ITEMS)
+        _refuse_two_spellings({name for own in names for name in own.values()})
+        self._settled = names
         return names
 
-    def warnings(self) -> Iterator[str]:
-        """Yield each warning once, after all items were read."""
-        for warning in self._all_warnings():
-            if warning not in self._warned:
-                self._warned.add(warning)
-                yield warning
+    def warnings(self) -> list[str]:
+        """Return each warning once, after all datasets were read."""
+        return list(dict.fromkeys([*self._disagreements(), *self._unused_arguments()]))
 
-    def _all_warnings(self) -> Iterator[str]:
-        yield from filter(None, (naming.warning() for naming in self.namings))
-        labels = {str(label) for naming in self.namings for label in (*naming.used, *naming.own.values())}
-        if self._given and not any(naming.used for naming in self.namings):
+    def _chosen(self) -> dict[Numbering, Names]:
+        """The names of the numbers, before `rename`. Raises DataError."""
+        pools = dataset_numbers.pools(self._numberings)
+        chosen = {own: names for pool in pools for names in [self._names_of(pool)] for own in pool}
+        dataset_numbers.refuse_own_counting(pools, self._numbered)
+        self._refuse_other_meanings(chosen)
+        return chosen
+
+    def _names_of(self, pool: Sequence[Numbering]) -> Names:
+        """The names of numberings that are alike. Raises DataError."""
+        own = pool[0].names
+        takes_classes = self._takes_classes(pool)
+        for numbering in pool:
+            _refuse_unnamed(numbering, self._numbered if takes_classes else own)
+            dataset_numbers.refuse_unproven_names(numbering, self._numbered)
+            dataset_numbers.refuse_other_folders(numbering, self._numbered if takes_classes else own)
+        if takes_classes:
+            return self._numbered
+        self._refuse_unlisted(pool)
+        self._refuse_namesakes(pool)
+        if 0 not in self._numbered:
+            dataset_numbers.refuse_stale_names(pool)
+        return {number: self._by_dataset(name) for number, name in own.items()}
+
+    def _takes_classes(self, pool: Sequence[Numbering]) -> bool:
+        """Whether `classes` names the numbers: the datasets have no names, or the same classes in other words."""
+        own, given, numbers = pool[0].names, self._numbered, numbers_of(pool)
+        if not own or all(numbering.is_confirmed(given) for numbering in pool):
+            return True
+        # `classes` renames folders such as 1, 2 and 3 by their names, and not by their places.
+        if not given.keys() >= set(numbers) or any(own.get(number, "").isdecimal() for number in numbers):
+            return False
+        if all(own.get(number) == given[number] for number in numbers):
+            return True
+        if all(number in own and self._is_listed(self._by_dataset(own[number])) for number in numbers):
+            return False
+        return not moved(own, given) and (len(own) == len(given) or not own.keys() >= set(numbers))
+
+    def _refuse_unlisted(self, pool: Sequence[Numbering]) -> None:
+        for numbering in pool:
+            for number in numbering.numbers:
+                if not self._is_listed(name := self._by_dataset(numbering.names[number])):
+                    other = f", which calls label {number} {given!r}" if (given := self._numbered.get(number)) else ""
+                    raise DataError(
+                        f"{numbering.where}: the dataset's own class {name!r} is not in `classes`{other}",
+                        hint=f"if the dataset is right, {_add_or_rename(name)}; otherwise {NAME_THE_ITEMS}",
+                    )
+
+    def _refuse_namesakes(self, pool: Sequence[Numbering]) -> None:
+        """ImageNet has two classes called crane."""
+        first: dict[str, int] = {}
+        for number in numbers_of(pool):
+            name = pool[0].names[number]
+            if first.setdefault(name, number) != number:
+                message = f"{pool[0].where}: the labels {first[name]} and {number} are both called {name!r}"
+                raise DataError(message, hint=f"{IN_ORDER}, with one name for both or with two")
+
+    def _refuse_other_meanings(self, chosen: Mapping[Numbering, Names]) -> None:
+        """Raise DataError if `classes` would give one class of the datasets two names, or two classes one."""
+        new_names: dict[str, str] = {}
+        old_names: dict[int, str] = {}
+        for numbering, names in chosen.items():
+            for number, old in _distinct_names(numbering).items():
+                hint = f"leave out `classes`, and name each class, as in rename={{{old!r}: NEW}}; or {NAME_THE_ITEMS}"
+                if new_names.setdefault(old, new := self._renamed(names[number])) != new:
+                    message = f"`classes` would call the class {old!r} both {new_names[old]!r} and {new!r}"
+                    raise DataError(f"{numbering.where}: {message}", hint=hint)
+                if names is self._numbered and not matching_name(old, [old_names.setdefault(number, old)]):
+                    message = f"`classes` would call both {old_names[number]!r} and {old!r} {new!r}"
+                    raise DataError(f"{numbering.where}: {message}", hint=hint)
+
+    def _disagreements(self) -> Iterator[str]:
+        """Say which names count where a dataset and `classes` differ."""
+        for pool in dataset_numbers.pools(self._numberings):
+            own, given = pool[0].names, self._numbered
+            both = (number for number in numbers_of(pool) if number in own and number in given)
+            by_place = (number for number in both if own[number] not in self._given)
+            number = next((n for n in by_place if self._renamed(own[n]) != self._renamed(given[n])), None)
+            if number is None:
+                continue
+            said = f"label {number} is {own[number]!r} in the dataset, but {given[number]!r} in `classes`"
+            if self._takes_classes(pool):
+                yield f"{said}; `classes` counts, because the dataset's names do not fit"
+            else:
+                yield f"{said}; the dataset's order counts. If that is wrong, {NAME_THE_ITEMS}"
+
+    def _unused_arguments(self) -> Iterator[str]:
+        labels = {str(label) for own in self._numberings for label in (*own.used, *own.names.values())}
+        if self._given and not any(own.used for own in self._numberings):
             yield "`classes` is not used, because no item has a label"
-        elif "0" not in self._given and (unused := [old for old in self._given if old not in labels]):
+        elif 0 not in self._numbered and (unused := [old for old in self._given if old not in labels]):
             yield f"`classes` renames {listed(unused, 3)}, but no dataset has such a class; check the spelling"
+        known = set(map(normalise_name, (*labels, *self._given.values())))
+        if unused := [old for old in self._rename if old not in known]:
+            yield f"`rename` has {listed(unused, 3)}, but no dataset has such a class; check the spelling"
+
+    def _by_dataset(self, name: str) -> str:
+        return self._given.get(name, name)
+
+    def _renamed(self, name: str) -> str:
+        return self._rename.get(normalise_name(name), name)
+
+    def _final(self, name: str) -> str:
+        return str(parse_cell("label", self._renamed(name), ""))
+
+    def _is_listed(self, name: str) -> bool:
+        """Numbers must name every class, or they could be mistaken for the names of folders such as 1, 2 and 3."""
+        return 0 not in self._numbered or self._renamed(name) in self._listed
 
 
-def gives_its_files(dataset: Any) -> bool:
-    """Whether this is an ImageFolder that only decodes its files, so that they can be copied as they are."""
-    is_folder = isinstance(dataset, ImageFolder) and type(dataset).__getitem__ is ImageFolder.__getitem__
-    return is_folder and dataset.loader is default_loader and not (dataset.transform or dataset.target_transform)
+def _distinct_names(numbering: Numbering) -> Names:
+    """What a dataset itself calls its labels, by its names or else by its class folders. Repeated names say nothing."""
+    folders = numbering.folders if len(numbering.folders) > 1 else {}
+    is_own = numbering.names and not moved(folders, numbering.names)
+    names = numbering.names if is_own else folders
+    counts = Counter(names.values())
+    return {number: name for number, name in names.items() if number in numbering.used and counts[name] == 1}
 
 
-def _own_names(dataset: Any) -> Any:
-    """`class_to_idx` gives the numbers, unless somebody has renamed the `classes`."""
-    if list(getattr(dataset, "_target_types", ())) == ["binary-category"]:  # torchvision's pets
-        return dataset.bin_classes
-    names = getattr(dataset, "classes", None)
-    numbers = getattr(dataset, "class_to_idx", None)
-    if isinstance(names, list):  # ImageNet has several names for each class
-        names = [name[0] if isinstance(name, tuple) else name for name in names]
-    if isinstance(numbers, Mapping) and (names is None or sorted(map(str, names)) == sorted(map(str, numbers))):
-        return {number: name for name, number in numbers.items()}
-    return names
+def _refuse_unnamed(numbering: Numbering, names: Names) -> None:
+    for number in numbering.numbers:
+        if number not in names:
+            raise _without_name(numbering, number, f"{numbering.where}: ")
 
 
-def _by_number(names: Any) -> Mapping[int, Any]:
-    if isinstance(names, Mapping):
-        return names
-    plain = names.tolist() if hasattr(names, "tolist") else names
-    return dict(enumerate(plain)) if isinstance(plain, list | tuple) else {}
+def _without_name(numbering: Numbering, label: int, at: str) -> DataError:
+    if label < 0:
+        return DataError(f"{at}label {label} names no class", hint="leave out items without a label")
+    if name := numbering.unproven.get(label):
+        message = f"{at}label {label} is {name!r} in the dataset, unless its wrapper or transform changes the numbers"
+        return DataError(message, hint=IN_ORDER)
+    if numbering.names:
+        return DataError(f"{at}label {label} is not among the dataset's names", hint=f"{IN_ORDER}; or {NAME_THE_ITEMS}")
+    return DataError(f"{at}label {label} has no name, which CLIP needs for its prompt", hint=IN_ORDER)
 
 
-def _folders(dataset: Any) -> dict[int, str]:
-    """Ask a subclass of ImageFolder for one image of each folder. Empty unless each folder gets its own number."""
-    if len(dataset) != len(dataset.samples):
-        return {}
-    try:
-        places = {Path(path).relative_to(dataset.root).parts[0]: i for i, (path, _) in enumerate(dataset.samples)}
-        folders = {int(_label_of(dataset[place])): folder for folder, place in places.items()}
-    except Exception:  # the user's code; reading the items reports the error with its place
-        return {}
-    return folders if len(folders) == len(places) else {}
-
-
-def _label_of(item: Any) -> Any:
-    return item["label"] if isinstance(item, Mapping) else item[1]
+def _refuse_two_spellings(names: Collection[str]) -> None:
+    """Raise DataError for two names that may be one class, such as `A` and `a`, or `oak tree` and `oak_tree`."""
+    pairs = [pair] if (pair := alike(names)) else []
+    variants = separator_variants(names)
+    for one, other, *_ in (*variants, *pairs):
+        more = f" (and {len(variants) - 1:,} more such pairs)" if len(variants) > 1 else ""
+        raise DataError(
+            f"the classes {one!r} and {other!r} read the same to CLIP, but may be two{more}",
+            hint=f"to merge them, pass rename={{{other!r}: {one!r}}}; "
+            f"to tell them apart, give one other words, as in rename={{{other!r}: {f'other {other}'!r}}}",
+        )
 
 
 def _add_or_rename(name: str) -> str:
-    return f"add it, or rename it with classes={{{name!r}: NEW}}"
+    return f"add it to `classes`, or pass rename={{{name!r}: NEW}}"

@@ -1,4 +1,4 @@
-"""Copies the datasets of `quorate.train` into the cache, as image files and a table that lists them.
+"""Copies the datasets of `quorate.train` into the cache, as image files and a table that the data set `csv` reads.
 
 The table names each file by the hash of its content, and the folder is named by the hash of the table. So equal data
 give the same experiment, and other data never do.
@@ -13,11 +13,11 @@ import shutil
 import tempfile
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from quorate.api.dataset_classes import Classes, ClassNames
+from quorate.api.dataset_classes import ClassNames
 from quorate.api.dataset_items import Item, read_items
 from quorate.api.hints import name_items
 from quorate.api.user_warnings import warn
@@ -27,7 +27,6 @@ from quorate.data.reading.caption_files import are_phrases
 from quorate.data.reading.cells import parse_cell
 from quorate.data.reading.part_names import part_named
 from quorate.data.splitting.owner_names import owner_names
-from quorate.discovery.reading import Choices
 from quorate.infra.disk.file_status import is_dir, is_file
 from quorate.infra.disk.files import files_in, os_errors
 from quorate.infra.runtime import connect
@@ -40,27 +39,55 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.pixels import decoding
 from quorate.schemas.base import digest
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import Data
 from quorate.schemas.names import reading
 from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.schemas.splits import shared_tests_warning
 
 Row = dict[str, Any]
-NAMING, PLACE = "naming", "place"
-"""Keys of a row that are no columns of the table: the index of its labels' naming, and its item in words."""
+NUMBERING, PLACE = "numbering", "place"
+"""Keys of a row that are no columns of the table: the index of its labels' numbering, and its item in words."""
 
 KINDS = {"label": "one label", "labels": "a list of labels", "caption": "captions"}
 
+ROLES = {
+    "label": "class", "labels": "labels", "caption": "caption", "client": "owner", "group": "group", "split": "split",
+}  # fmt: skip
+"""The role of each column that the table may have."""
 
-def copy_datasets(
-    owners: Any, classes: Classes | ClassNames, cache: Path, *, is_quiet: bool = False
-) -> tuple[Path, Choices]:
-    """Return the table of the copy, and how to read it. Holds one image at a time. Raises ConfigError, DataError.
+
+@dataclass(frozen=True)
+class Copy:
+    """table: lists the images, which lie below its folder. columns: those of its columns that count."""
+
+    table: Path
+    columns: tuple[str, ...]
+
+    def data(self, **options: Any) -> Data:
+        """Return the data set that reads it. options: further parameters of the data set `csv`.
+
+        A stored run continues only with the same parameters, so none may be dropped.
+        """
+        roles = {role: column for column, role in ROLES.items() if column in self.columns}
+        place = {"file": self.table, "root": self.table.parent, "key": "path", "layout": ["*/*/*"]}
+        return Data(name="csv", params={**place, "roles": roles, **options})
+
+
+def copy_test(test: Any, names: ClassNames, cache: Path) -> Copy:
+    """Copy a central test set, whose items need no owner and no split. Raises ConfigError, DataError."""
+    if isinstance(test, Mapping):
+        raise ConfigError("`test` is a dict, and not one dataset", hint="pass one split, as in test=dataset['test']")
+    copy = copy_datasets({CENTRAL_TEST: test}, names, cache)
+    return replace(copy, columns=tuple(name for name in copy.columns if name not in ("client", "split")))
+
+
+def copy_datasets(owners: Any, names: ClassNames, cache: Path, *, is_quiet: bool = False) -> Copy:
+    """Copy the owners' datasets, and hold one image at a time. Raises ConfigError, DataError.
 
     is_quiet: nothing else will be printed, so it warns of shared test images too.
     """
     datasets = _by_owner(owners)
     kept = cache.absolute() / FOLDER
-    names = classes if isinstance(classes, ClassNames) else ClassNames(classes)
     with os_errors(DataError, f"cannot copy the images to {kept}", hint="QUORATE_CACHE chooses another folder"):
         kept.mkdir(parents=True, exist_ok=True)
         building = Path(tempfile.mkdtemp(prefix=".", dir=kept))
@@ -81,8 +108,7 @@ def copy_datasets(
         if role not in (key, *columns):
             warn(f"the key {key!r} is not used; if it gives the {role}, rename it to `{role}`")
     name_items(entry / TABLE, rows.places)
-    unused = dict.fromkeys(("group", "split", "domain"))
-    return entry / TABLE, Choices(("*/*/*",), columns=unused | {name: name for name in columns}, root=entry)
+    return Copy(entry / TABLE, tuple(columns))
 
 
 def refuse_other_copy(run: str, tables: list[Path], environment: Settings) -> None:
@@ -139,7 +165,7 @@ class _Rows:
                 else:
                     file = cached_image(item.image.data, self.folder / folder, _suffix(at, item), prefix)
                 row = {"path": file.relative_to(self.folder).as_posix(), "client": owner, item.column: item.texts}
-                yield row | {"group": item.group, "split": item.split, NAMING: item.naming.index, PLACE: at}
+                yield row | {"group": item.group, "split": item.split, NUMBERING: item.numbering.index, PLACE: at}
 
     def _store_test_image(self, at: str, item: Item, owner: str, folder: Path, prefix: str) -> Path:
         """The same pixels get the same bytes, whether they came as a file or as an array. So they count once."""
@@ -162,7 +188,7 @@ class _Rows:
             self.places.setdefault(row["path"], row[PLACE])
             texts = row[column]
             if column != "caption":
-                texts = sorted({names[row[NAMING]][label] for label in texts})
+                texts = sorted({names[row[NUMBERING]][label] for label in texts})
                 labels.update(texts)
             if column == "labels":
                 self.list_lengths.add(len(texts))
@@ -174,7 +200,6 @@ class _Rows:
 
     def warnings(self) -> Iterator[str]:
         """Yield a warning for each way in which the labels may have been misread."""
-        yield from self.classes.warnings()
         if self.list_lengths == {1}:
             yield (
                 "each item has a list or vector with exactly one label, so the model learns several labels per image; "
@@ -212,7 +237,7 @@ def _items_of(owner: str, dataset: Any, classes: ClassNames) -> Iterator[tuple[s
             raise DataError(f"owner {owner!r} has a dict of columns", hint="pass zip(images, labels)")
         split = parse_cell("split", str(name), f"owner {owner!r}: ") if is_split else ""
         try:
-            for item in read_items(part, classes):
+            for item in read_items(part, classes, where):
                 if split and item.split not in ("", split):
                     raise DataError(f"its own split is {item.split}", hint="remove the items' key `split`")
                 yield f"item {number} of {where}", number, replace(item, split=split or item.split)
@@ -233,7 +258,8 @@ def _suffix(at: str, item: Item) -> str:
         with decoding.open_image(io.BytesIO(item.image.data)) as image:
             return ".jpeg" if image.format == "MPO" else f".{image.format}"
     except ValueError as e:
-        raise DataError(f"{at}: cannot read {item.image.name}: {e}", hint="repair it, or leave the item out") from None
+        name = item.image.path or "the image"
+        raise DataError(f"{at}: cannot read {name}: {e}", hint="repair it, or leave the item out") from None
 
 
 def _write_table(rows: _Rows, path: Path) -> list[str]:
@@ -241,7 +267,7 @@ def _write_table(rows: _Rows, path: Path) -> list[str]:
     filled: dict[str, None] = {}
     with tempfile.TemporaryFile("w+", encoding="utf-8", dir=path.parent) as lines:
         for row in rows:
-            filled |= {key: None for key, cell in row.items() if cell != "" and key not in (NAMING, PLACE)}
+            filled |= {key: None for key, cell in row.items() if cell != "" and key not in (NUMBERING, PLACE)}
             print(json.dumps(row), file=lines)
         lines.seek(0)
         with path.open("w", encoding="utf-8", errors="replace", newline="") as file:

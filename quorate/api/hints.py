@@ -76,10 +76,6 @@ class Datasets(Python):
         self._table = table.name
         self._items.update(items)
 
-    def flag(self, name: str, value: object) -> str:
-        """Spell a flag as an argument of `train`."""
-        return _argument("classes", value) if name == "rename" else super().flag(name, value)
-
     def choose(self, terminal: str, python: str, datasets: str) -> str:
         """Pick the wording for datasets."""
         return datasets

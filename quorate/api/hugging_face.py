@@ -16,6 +16,12 @@ def is_hugging_face(dataset: Any) -> bool:
     return hasattr(dataset, "cast_column") and not isinstance(dataset, Mapping)
 
 
+def class_names(features: Any) -> Any:
+    """Return the names of the ClassLabel among the features of such a dataset, or None."""
+    label = (features or {}).get("label") or (features or {}).get("labels")
+    return getattr(getattr(label, "feature", label), "names", None)
+
+
 def with_arrays(image: Any) -> Any:
     """Return an image of such a dataset, with an array in place of the nested lists that the library stores."""
     return np.asarray(image) if isinstance(image, list) and image and isinstance(image[0], list) else image
@@ -41,16 +47,10 @@ class PlainDataset:
         """Yield the image of each row, or the whole row if it has none."""
         return (with_arrays(row.get(self.image_key, row)) for row in self.rows)
 
-    @property
-    def class_names(self) -> Any:
-        """The names of its ClassLabel, or None."""
-        label = self.features.get("label") or self.features.get("labels")
-        return getattr(getattr(label, "feature", label), "names", None)
-
     @cached_property
     def has_vectors(self) -> bool:
         """Whether its lists of labels are multi-hot vectors. One row cannot tell, because [0, 1] may be two classes."""
-        if self.class_names or self._is_transformed:
+        if class_names(self.features) or self._is_transformed:
             return False
         labels = [row.get("label", row.get("labels")) for row in islice(self.rows, SAMPLE)]
         if not all(isinstance(own, list) and all(value in (0, 1) for value in own) for own in labels):

@@ -19,6 +19,7 @@ import torch
 from PIL import Image
 
 from quorate.api.hugging_face import PlainDataset, is_hugging_face, with_arrays
+from quorate.api.turned_images import named_file, refuse_turned
 from quorate.api.user_warnings import warn
 from quorate.data.datasets._library_files import is_library_path, read_library_file
 from quorate.pixels import image_files
@@ -50,10 +51,10 @@ REMOVE_NORMALIZE = "remove Normalize from the transform, or divide floats from 0
 
 @dataclass(frozen=True)
 class ImageFile:
-    """name: its path, or words in its place. is_original: it is known to be a file of the user's, unchanged."""
+    """path: that of its file, if it has one. is_original: it is known to be a file of the user's, unchanged."""
 
     data: bytes
-    name: str = "the image"
+    path: Path | None = None
     is_original: bool = True
 
 
@@ -96,8 +97,12 @@ def each_image(images: Any) -> Iterator[Any]:
 
 
 def encoded(image: InMemory) -> bytes:
-    """One image as the bytes of a file. Raises DataError."""
-    return image_file(image).data
+    """One image as the bytes of a file. Raises DataError, also if it shows the file that it names turned."""
+    found = image_file(image)
+    item = image if isinstance(image, Mapping) else {"image": image}
+    if not found.is_original and (file := named_file(item.get("image"), item)):
+        refuse_turned(item.get("image"), found.data, file)
+    return found.data
 
 
 def image_file(image: Any, *, is_strict: bool = False) -> ImageFile:
@@ -105,11 +110,12 @@ def image_file(image: Any, *, is_strict: bool = False) -> ImageFile:
     stored_path = image.get("path") if isinstance(image, Mapping) else None
     image = _unwrapped(image)
     if path := _path(image):
-        return ImageFile(image_files.read(path), str(path))
+        return ImageFile(image_files.read(path), path)
     try:
         if (data := _original(image)) is not None:
             has_file = isinstance(image, Image.Image | zipfile.Path)  # other bytes may have been encoded anew
-            return ImageFile(data, str(stored_path)) if stored_path else ImageFile(data, is_original=has_file)
+            name = getattr(image, "filename", None) if isinstance(image, Image.Image) else stored_path
+            return ImageFile(data, Path(os.fsdecode(name))) if name else ImageFile(data, is_original=has_file)
         if isinstance(image, Image.Image):
             return ImageFile(_saved(image), is_original=False)
         if _is_array(image):
@@ -123,6 +129,11 @@ def image_file(image: Any, *, is_strict: bool = False) -> ImageFile:
     raise DataError(f"an image is {kinds}, not {type(image).__name__}", hint="of a dataset, pass only the images")
 
 
+def is_data_frame(value: Any) -> bool:
+    """Whether this is a table of pandas or polars."""
+    return hasattr(value, "columns") and (hasattr(value, "iloc") or hasattr(value, "to_dicts"))
+
+
 def _items(images: Any) -> Iterable[Any]:
     if is_hugging_face(images):
         return PlainDataset(images).images()
@@ -130,7 +141,7 @@ def _items(images: Any) -> Iterable[Any]:
         return map(with_arrays, images)
     if hasattr(images, "to_pylist"):  # the same in the format `arrow`
         return map(with_arrays, images.to_pylist())
-    if hasattr(images, "iloc") and hasattr(images, "columns"):
+    if is_data_frame(images):
         raise DataError("a DataFrame is not a list of images", hint="pass its column of images")
     if isinstance(images, Mapping):
         return _of_mapping(images)

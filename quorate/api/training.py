@@ -17,9 +17,11 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.migrations.experiments import about_defaults
 
 if TYPE_CHECKING:
+    from quorate.api.dataset_classes import ClassNames
     from quorate.discovery.reading import Choices
     from quorate.discovery.show.new_experiment import Proposal, Training
     from quorate.orchestrator.launching.progress import Progress
+    from quorate.schemas.experiment import Data
 
 
 @python_hints(Datasets)
@@ -28,6 +30,7 @@ def train(
     *,
     test: Any = None,
     classes: Sequence[str] | Mapping[Any, str] | None = None,
+    rename: Mapping[str, str] | None = None,
     method: str | Mapping[str, Any] | None = None,
     backbone: str | None = None,
     epsilon: float | None = None,
@@ -43,32 +46,28 @@ def train(
     `(image, label)`, or a dict with `image`, `label` or `caption`, and optionally `group` and `split`. An image is as
     in `Result.predict`, but floats must be from 0 to 1. A label is a name, an integer, or a list of these.
     test: one central test set for all owners, as a dataset without splits. `Result.test` has its score.
-    classes: the names of integer labels. If the dataset has the same names in another order, its own order counts.
-    A dict renames classes: `{"n01": "tench"}`. Any disagreement with the dataset gives a warning.
+    classes: the names of integer labels. If a dataset has some of these names itself, its own numbers count. It is
+    refused if an owner's integers may mean other classes. A dict may also give new names by the old ones.
+    rename: other names for classes, such as `{"n01": "tench"}`. Classes that get the same name become one.
     method, backbone, epsilon, public: as in `init`. name, callback, verbose, changes: as in `run`.
 
     The images are copied to `python/` in QUORATE_CACHE, and stay there. Raises what `init` and `run` raise.
     """
     logs.set_up_library()
-    from quorate.api.central_test import copied_test  # noqa: PLC0415
-    from quorate.api.dataset_classes import ClassNames  # noqa: PLC0415
-    from quorate.api.dataset_copy import copy_datasets, refuse_other_copy  # noqa: PLC0415
     from quorate.api.ending import print_ending  # noqa: PLC0415
-    from quorate.discovery.show import experiment_dict, new_experiment  # noqa: PLC0415
+    from quorate.discovery.show import experiment_dict, given_data, new_experiment  # noqa: PLC0415
 
     if isinstance(method, Mapping):
         changes = {**changes, "method": method}
         method = method.get("name")
-    if isinstance(classes, set) or not isinstance(classes := as_yaml_value(classes), list | dict | None):
-        raise ConfigError("classes is neither a list nor a dict", hint="pass names, as in classes=['cat', 'dog']")
+    names = _class_names(classes, rename)
     training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
-    names = ClassNames(classes)  # shared, so that a label has the same name in the test set
-    table, choices = copy_datasets(owners, names, settings.read().cache, is_quiet=not verbose)
-    training = replace(training, test=copied_test(test, names, settings.read().cache))
-    if name is not None:
-        refuse_other_copy(str(name), [table, *([training.test.path] if training.test else [])], settings.read())
-    proposal = _propose(table, None, choices, training, fields=False, verbose=bool(verbose))
-    experiment = experiment_dict.as_dict(proposal) | {"name": "python"}
+    of_public = training.read_public()
+    data, central = _copied(owners, test, names, name, is_quiet=not verbose)
+    proposal = given_data.propose_given(data, central, "python", settings.read().cache, training)
+    if verbose:
+        _print_found(proposal, of_public, fields=False)
+    experiment = experiment_dict.as_dict(proposal)
     for warning in _replaced_arguments(training, changes):
         print_warning(warning)
     result = run(experiment, name=name, callback=callback, verbose=verbose, **changes)
@@ -127,6 +126,35 @@ def init(
     return experiment_dict.as_dict(proposal)
 
 
+def _class_names(classes: Any, rename: Any) -> "ClassNames":
+    """Raises ConfigError."""
+    from quorate.api.dataset_classes import ClassNames  # noqa: PLC0415
+
+    if isinstance(classes, set) or not isinstance(classes := as_yaml_value(classes), list | dict | None):
+        raise ConfigError("classes is neither a list nor a dict", hint="pass names, as in classes=['cat', 'dog']")
+    if not isinstance(rename, Mapping | None) or not all(isinstance(new, str) for new in (rename or {}).values()):
+        raise ConfigError("rename is not a dict of names", hint="pass new names by old ones: rename={'cats': 'cat'}")
+    return ClassNames(classes, rename)
+
+
+def _copied(
+    owners: Any, test: Any, names: "ClassNames", name: str | None, *, is_quiet: bool
+) -> "tuple[Data, Data | None]":
+    """Copy the datasets, and return the data sets that read the owners' copy and that of the test."""
+    from quorate.api.dataset_copy import copy_datasets, copy_test, refuse_other_copy  # noqa: PLC0415
+
+    environment = settings.read()
+    copies = [copy_datasets(owners, names, environment.cache, is_quiet=is_quiet)]
+    if test is not None:
+        copies.append(copy_test(test, names, environment.cache))
+    for warning in names.warnings():
+        print_warning(warning)
+    if name is not None:
+        refuse_other_copy(str(name), [copy.table for copy in copies], environment)
+    data, *central = (copy.data() for copy in copies)
+    return data, next(iter(central), None)
+
+
 def _replaced_arguments(training: "Training", changes: Mapping[str, Any]) -> Iterator[str]:
     """Yield a warning for each argument that the experiment does not use. changes: those of `run`."""
     for argument, section in (("backbone", "model"), ("epsilon", "privacy")):
@@ -155,5 +183,9 @@ def _propose(
     of_public = training.read_public()
     proposal = propose_with_page(source, choices, page, training)
     if verbose:
-        print(*map(spelled, [*proposal.lines(fields=fields), *of_public, *proposal.privacy]), sep="\n", file=sys.stderr)
+        _print_found(proposal, of_public, fields=fields)
     return proposal
+
+
+def _print_found(proposal: "Proposal", of_public: Sequence[str], *, fields: bool) -> None:
+    print(*map(spelled, [*proposal.lines(fields=fields), *of_public, *proposal.privacy]), sep="\n", file=sys.stderr)

@@ -122,9 +122,9 @@ def test_train_says_how_to_set_a_learning_rate(mistake, method, key):
 def test_train_says_how_to_join_two_spellings_of_a_class(capsys):
     owners = {"north": items(1, ("red", "green")), "south": items(2, ("reds", "green"))}
     assert len(quorate.train(owners, **QUICK).classes) == 3
-    advice = re.search(r"classes=\{.*\}", capsys.readouterr().err)[0]
+    advice = re.search(r"rename=\{.*\}", capsys.readouterr().err)[0]
     assert quorate.train(owners, **QUICK, **arguments(advice)).classes == ("green", "red")
-    assert "classes=" not in capsys.readouterr().err
+    assert "rename=" not in capsys.readouterr().err
 
 
 def test_train_says_how_to_name_public_images():

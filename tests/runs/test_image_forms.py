@@ -16,6 +16,7 @@ from PIL import Image
 from torchvision import transforms
 
 import quorate
+from quorate.api.dataset_classes import ClassNames
 from quorate.api.dataset_copy import copy_datasets
 from quorate.api.image_inputs import each_image, encoded
 from quorate.data.datasets.huggingface import HuggingFace
@@ -122,7 +123,7 @@ def test_every_form_gives_the_result_of_its_files(
 @pytest.mark.parametrize("form", DATASETS | COLLECTIONS)
 def test_train_copies_the_pixels_of_every_form(form: str) -> None:
     items = DATASETS[form]() if form in DATASETS else ((image, "boat") for image in COLLECTIONS[form]())
-    table, _ = copy_datasets({"north": items}, None, Path("cache"))
+    table = copy_datasets({"north": items}, ClassNames(), Path("cache")).table
     files = [table.parent / row["path"] for row in csv.DictReader(table.read_text().splitlines())]
     np.testing.assert_array_equal([np.asarray(decode(file.read_bytes()))[..., 0] for file in files], GREY)
 

@@ -117,7 +117,7 @@ def test_advice_speaks_of_the_items_and_names_no_option(
     assert caught[0].filename == __file__
     printed = capsys.readouterr().err
     assert "`group`" in next(line for line in printed.splitlines() if line.startswith("epsilon 3"))
-    assert "classes={'OLD': 'NEW'}" in printed and "page, layout error (20)" in printed
+    assert "rename={'OLD': 'NEW'}" in printed and "page, layout error (20)" in printed
     assert " --" not in printed and "items.csv" not in printed
 
 

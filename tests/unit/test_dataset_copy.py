@@ -9,6 +9,7 @@ import tracemalloc
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, redirect_stderr
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import datasets
@@ -23,9 +24,10 @@ from torchvision.datasets import ImageFolder, OxfordIIITPet
 
 import quorate
 from quorate.api.dataset_classes import ClassNames
-from quorate.api.dataset_copy import copy_datasets
+from quorate.api.dataset_copy import copy_datasets, copy_test
 from quorate.data.images import Images
-from quorate.discovery.decision import decide
+from quorate.data.splitting.owners import read_images
+from quorate.infra.terminal.formatting import print_warning
 from quorate.pixels.decoding import decode
 from quorate.schemas.errors import ConfigError, DataError, QuorateError
 from tests.support.toys import paint
@@ -54,7 +56,9 @@ def encode(array: Any, kind: str = "PNG") -> bytes:
 
 def copied(owners: Any, classes: Any = None) -> list[dict[str, Any]]:
     """The rows of the copy, each with the bytes of its file."""
-    table, _ = copy_datasets(owners, classes, CACHE)
+    table = copy_datasets(owners, names := ClassNames(classes), CACHE).table
+    for warning in names.warnings():
+        print_warning(warning)
     rows = csv.DictReader(io.StringIO(table.read_text(encoding="utf-8")))
     return [row | {"file": (table.parent / row["path"]).read_bytes()} for row in rows]
 
@@ -73,7 +77,7 @@ def one_warning(facts: str) -> Iterator[None]:
 
 def found(owners: Any) -> Images:
     """The images as the run reads them."""
-    return decide(*copy_datasets(owners, None, CACHE), CACHE).trial.images
+    return read_images(copy_datasets(owners, ClassNames(), CACHE).data(), CACHE)
 
 
 FORMS: dict[str, Callable[[Any], Any]] = {
@@ -137,7 +141,7 @@ def test_classes_name_integers_and_rename_classes_but_never_reorder_them() -> No
     assert labels((item for item in named), ["green", "blue", "amber"]) == ["green", "blue", "amber"]
     assert labels(named, named.classes) == labels(named, named.class_to_idx) == ["amber", "blue", "green"]
     assert labels(named, {"blue": "navy"}) == ["amber", "navy", "green"]
-    with pytest.raises(DataError, match=r"dataset's own class 'amber'.*classes=\{'amber'"):
+    with pytest.raises(DataError, match=r"dataset's own class 'amber'.*rename=\{'amber'"):
         labels(named, ["green", "blue", "yellow"])
     named.target_transform = lambda label: int(label > 0)
     with pytest.raises(DataError, match="classes="):
@@ -157,7 +161,12 @@ def test_classes_that_were_renamed_on_the_dataset_keep_their_new_names() -> None
     dataset = ImageFolder(paint(Path("images"), per_class=1) / "flat")
     dataset.classes = ["yellow", ("navy", "dark blue"), "olive"]
     assert labels(dataset) == ["yellow", "navy", "olive"]
-    assert labels(pandas.Series(pairs("cat", "dog"))) == ["cat", "dog"]
+
+
+def test_a_series_is_read_in_its_order_whatever_its_index_is() -> None:
+    series = pandas.Series(pairs("cat", "dog", "owl"))
+    assert labels(series) == ["cat", "dog", "owl"]
+    assert labels(series[[False, True, True]]) == ["dog", "owl"]
 
 
 def test_numbered_names_must_fit_the_classes_of_the_dataset() -> None:
@@ -180,10 +189,11 @@ def test_a_subclass_that_renumbers_its_labels_gets_the_names_of_classes() -> Non
             return image, order.index(self.classes[label])
 
     dataset = InMyOrder(paint(Path("images"), per_class=1) / "flat")
-    with one_warning("`classes` counts"):
-        assert labels(dataset, order) == ["amber", "blue", "green"]
-    with one_warning("folder 'amber' has label 1, which is 'blue'.*classes="):
+    assert labels(dataset, order) == ["amber", "blue", "green"]
+    with pytest.raises(DataError, match=r"label 1 .*classes="):
         labels(dataset)
+    with pytest.raises(DataError, match=r"label 1 .*'blue'.*folder 'amber'"):
+        labels(dataset, dataset.classes)
 
 
 def test_the_pets_of_torchvision_are_cats_and_dogs_if_it_is_asked_for_these() -> None:
@@ -203,26 +213,27 @@ def numbered(*numbers: int) -> Any:
     return datasets.Dataset.from_dict({"image": images, "label": numbers}, datasets.Features(kinds))
 
 
-def test_classes_replace_names_that_cannot_fit_at_all_owners() -> None:
-    with one_warning("'bird'.*`classes` counts"):
-        rows = copied({"north": numbered(1), "south": numbered(1, 0)}, ["cat", "dog"])
-    assert [row["label"] for row in rows] == ["dog", "dog", "cat"]
+def test_classes_that_may_be_another_numbering_than_the_datasets_are_refused() -> None:
+    with pytest.raises(DataError, match=r"'south'.*'bird'.*label 0 'cat'.*names\[label\]"):
+        copied({"north": numbered(1), "south": numbered(1, 0)}, ["cat", "dog"])
+    assert labels(iter(numbered(1, 0)), ["cat", "dog"]) == ["dog", "cat"]
     with one_warning("dataset's order counts"):
         assert labels(numbered(1, 3), ["cat", "dog"]) == ["cat", "dog"]
 
 
 def test_a_later_copy_such_as_the_test_set_keeps_the_names_that_count() -> None:
-    names = ClassNames(["cat", "dog"])
-    with one_warning("`classes` counts"):
-        assert labels(numbered(0, 1), names) == ["cat", "dog"]
-        assert labels(numbered(1), names) == ["dog"]
+    names = ClassNames(["Vogel", "Katze", "Reh", "Hund"])
+    copies = [copy_datasets({"north": numbered(0, 1)}, names, CACHE), copy_test(numbered(1), names, CACHE)]
+    assert [read_images(copy.data(), CACHE).classes for copy in copies] == [("Katze", "Vogel"), ("Katze",)]
+    assert len(names.warnings()) == 1
 
 
-def test_labels_that_use_only_the_first_few_names_are_warned_of() -> None:
-    with one_warning("2 of the dataset's 4 names.*classes="):
-        assert labels(numbered(0, 1)) == ["bird", "cat"]
+def test_labels_that_use_only_the_first_few_names_must_be_confirmed() -> None:
+    with pytest.raises(DataError, match=r"2 of the dataset's 4 names.*classes=\['bird', 'cat'\]"):
+        labels(numbered(0, 1))
     assert labels(numbered(0, 1), ["bird", "cat"]) == ["bird", "cat"]
     assert labels(numbered(1, 3)) == ["cat", "dog"]
+    assert len(copied({"north": numbered(0, 1), "south": numbered(2)})) == 3
 
 
 def test_classes_that_agree_with_the_dataset_get_no_warning(capsys: pytest.CaptureFixture[str]) -> None:
@@ -325,7 +336,7 @@ def test_an_image_may_occur_twice_with_another_owner_or_label() -> None:
 
 def test_the_same_data_give_the_same_copy_and_any_change_another() -> None:
     def table(**owners: Any) -> Path:
-        return copy_datasets(owners, None, CACHE)[0]
+        return copy_datasets(owners, ClassNames(), CACHE).table
 
     north, south = pairs("cat", "dog"), pairs("cat", first=2)
     first = table(north=north, south=south)
@@ -423,7 +434,7 @@ def test_memory_does_not_grow_with_the_images() -> None:
 
     tracemalloc.start()
     try:
-        copy_datasets({"north": stream()}, None, CACHE)
+        copy_datasets({"north": stream()}, ClassNames(), CACHE)
     finally:
         tracemalloc.stop()
     assert held[1] - held[0] < 1_000 * 100, "a row of the table has more than 100 bytes, and an image 768"
@@ -491,6 +502,7 @@ def test_a_bad_item_is_named_with_its_owner_and_the_cure(item: Any, facts: str) 
         ({"north": {"image": [pixels()], "label": ["cat"]}}, r"columns.*zip\("),
         ({"north": (np.zeros((4, 8, 8)), np.zeros(4))}, r"zip\("),
         ({"north": pandas.DataFrame({"image": ["a.png"], "label": ["cat"]})}, "to_dict"),
+        ({"north": SimpleNamespace(columns=["image", "label"], to_dicts=list)}, r"to_dicts\(\)"),  # as in polars
         ({"north": pairs("cat"), "North": pairs("cat")}, "North.*same name"),
         ({"": pairs("cat")}, "owner ''"),
         ({"north": pairs("cat"), "south": []}, "'south' has no items"),
@@ -531,7 +543,7 @@ def test_a_list_of_classes_is_refused_if_the_owners_have_different_folders(class
             Path(owner, f"n0{number}").mkdir(parents=True)
             Path(owner, f"n0{number}/0.png").write_bytes(encode(pixels(int(number))))
     owners = {owner: ImageFolder(owner) for owner in "ab"}
-    with pytest.raises(DataError, match=r"n02.*classes=\{"):
+    with pytest.raises(DataError, match=r"n02.*rename=\{"):
         copied(owners, classes)
     rows = copied(owners, {"n01": "boat", "n02": "fish", "n03": "star"})
     assert [row["label"] for row in rows][-2:] == ["fish", "star"]
@@ -543,3 +555,19 @@ def test_classes_can_tell_apart_two_classes_of_the_same_name() -> None:
 
     with one_warning("`classes` counts"):
         assert labels(Cranes(pairs(0, 1, 2)), ["bird", "machine", "dog"]) == ["bird", "machine", "dog"]
+    assert labels(Cranes(pairs(0, 1, 2)), Cranes.classes) == ["crane", "crane", "dog"]
+    with pytest.raises(DataError, match=r"0 and 1 .*'crane'.*classes="):
+        labels(Cranes(pairs(0, 1, 2)))
+
+
+def test_a_copy_has_the_folder_and_the_parameters_that_stored_runs_name() -> None:
+    files = [b"P5 1 1 255 " + bytes([level]) for level in range(2)]
+    items = [{"image": file, "label": n, "group": n, "split": "train"} for n, file in enumerate(files)]
+    folder = CACHE.absolute() / "python" / "5974527cfc41f744"
+    assert copy_datasets({"north": items}, ClassNames(["cat", "dog"]), CACHE).data().params == {
+        "file": folder / "items.csv",
+        "root": folder,
+        "key": "path",
+        "layout": ["*/*/*"],
+        "roles": {"class": "label", "owner": "client", "group": "group", "split": "split"},
+    }

@@ -20,6 +20,7 @@ from quorate.infra.terminal.formatting import counted, plain
 from quorate.schemas.advice import for_caller
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import Data
 
 BY_LAST_FOLDER = Choices(layout=("**/{class}/*",))
 LEAVES_OUT = "the test leaves out those that the model learns from"
@@ -27,10 +28,9 @@ LEAVES_OUT = "the test leaves out those that the model learns from"
 
 @dataclass(frozen=True)
 class CentralSource:
-    """A folder or a table of test images. choices: how to read it; None reads it like the owners' images."""
+    """A folder or a table of test images, which is read like the owners' images."""
 
     path: Path
-    choices: Choices | None = None
 
 
 @dataclass(frozen=True)
@@ -45,7 +45,7 @@ def read_central_test(source: CentralSource, owned: Decision, cache: Path) -> Ce
     """Take the first reading that fits the owners' images. Raises DataError, ConfigError."""
     path = Path(os.path.abspath(source.path))
     errors = []
-    for choices in [source.choices] if source.choices else _likely_choices(owned):
+    for choices in _likely_choices(owned):
         try:
             return _read(Files(path, choices), owned.trial, cache)
         except (ConfigError, DataError) as e:
@@ -85,8 +85,13 @@ def _read(files: Files, owned: Trial, cache: Path) -> CentralReading:
     renames = {old: new for old, new in owned.reading.recipe.classes.items() if old in images.classes}
     if renames and not reading.huggingface:
         data, images = read(reading.with_recipe(classes={**reading.recipe.classes, **renames}), cache)
-    images = in_terms_of(owned.images, images)
-    findings = [*doubts_about(images), *_unreadable(images), *_overlaps(owned.images, images)]
+    return described_test(data, images, owned.images)
+
+
+def described_test(data: Data, images: Images, owned: Images) -> CentralReading:
+    """Return the central test set with these data and images, beside the owners' images. Raises DataError."""
+    images = in_terms_of(owned, images)
+    findings = [*doubts_about(images), *_unreadable(images), *_overlaps(owned, images)]
     groups = f" in {counted(len(set(images.groups) - {''}), 'group')}" if images.groups else ""
     lines = [f"central test set: {counted(len(images), 'image')}{groups}, only tested on"]
     lines += (for_caller(finding.line()) for finding in findings)

@@ -1,7 +1,6 @@
 """What the user needs to confirm a reading: the sentences, the fields, the closest pairs, and what was left out."""
 
 import os
-from collections.abc import Iterable
 from functools import cached_property
 from itertools import filterfalse
 from pathlib import Path
@@ -12,7 +11,7 @@ from quorate.discovery.check.close_pairs import closest_pairs
 from quorate.discovery.decision import Decision
 from quorate.discovery.show.field_list import Row, folders_of, list_of, rows_of
 from quorate.discovery.show.summary import reading_lines
-from quorate.schemas.advice import Wording, for_caller
+from quorate.schemas.advice import for_caller
 from quorate.schemas.alike_images import Pair
 from quorate.schemas.from_events.short_names import shortened
 
@@ -43,7 +42,7 @@ class Confirmation:
         """Where each role came from, what was left out, and the warnings."""
         lines = reading_lines(self.trial, self.findings, self.files.tree.root)
         short = shortened(lines, self.trial.owners.short_names(self.trial.data))
-        return (*short, *_about_files(folders_of(self.files, self.trial)))
+        return (*short, *map(for_caller, folders_of(self.files, self.trial)))
 
     @property
     def found(self) -> tuple[str, ...]:
@@ -55,7 +54,7 @@ class Confirmation:
     def with_fields(self) -> tuple[str, ...]:
         """These lines, and the list of the fields."""
         fields = list_of(self.rows, self.files) if self.rows else ["there are no fields to list"]
-        return (*self.lines, *_about_files(fields))
+        return (*self.lines, *map(for_caller, fields))
 
     def left_out(self) -> dict[str, list[Path]]:
         """The files that give no image, by the reason."""
@@ -74,8 +73,3 @@ class Confirmation:
             "listed, but missing": list(filterfalse(os.path.lexists, images.skipped)),
         }
         return skipped | {why: [tree.root / p for p in own] for why, own in paths.items()}
-
-
-def _about_files(lines: Iterable[str]) -> list[str]:
-    """The lines, or none for a caller who has passed datasets."""
-    return [shown for line in lines if (shown := for_caller(Wording(line, datasets="")))]

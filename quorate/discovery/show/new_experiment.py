@@ -4,7 +4,7 @@ import json
 import os
 import re
 import textwrap
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -25,7 +25,7 @@ from quorate.discovery.check.image_shapes import choose_fit
 from quorate.discovery.decision import Decision, DoubtfulReading, decide
 from quorate.discovery.options import Option
 from quorate.discovery.reading import Choices
-from quorate.discovery.show.central_test import CentralSource, read_central_test
+from quorate.discovery.show.central_test import CentralReading, CentralSource, read_central_test
 from quorate.discovery.show.confirmation import Confirmation
 from quorate.discovery.show.private_run import PrivateRun, is_one_clipped_sum, training_owners
 from quorate.discovery.show.public_folder import public_lines, public_text, without_public
@@ -44,6 +44,9 @@ from quorate.schemas.experiment import HUB_NAME, Data, Model
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.objective import DEFAULT_METHODS, Objective
 from quorate.schemas.validation_errors import shorten
+
+Spelling = Callable[[Path], str]
+"""How a file names a path."""
 
 PHOTOS = PUBLISHED
 PARAMS = "{precision: int8, reduced_decoding: true}"
@@ -145,6 +148,16 @@ def size_of(owners: Owners) -> Size:
 
 
 @dataclass(frozen=True)
+class Read:
+    """Data that have been read. note: a few words on where the owners come from."""
+
+    data: Data
+    images: Images
+    owners: Owners
+    note: str
+
+
+@dataclass(frozen=True)
 class Proposal:
     """A file for some images. text: the YAML. owners: who has which images by it.
 
@@ -184,7 +197,17 @@ def propose(
     choices = without_public(choices, images, training.test.path, "the central test set") if training.test else choices
     decision = decide(source := Path(os.path.abspath(images)), choices, cache)
     test = read_central_test(training.test, decision, cache) if training.test else None
-    data, found, owners, note = decision.trial.data, decision.trial.images, decision.trial.owners, decision.trial.note
+    read = Read(decision.trial.data, decision.trial.images, decision.trial.owners, decision.trial.note)
+    proposal = experiment_for(read, test, name, cache, training, spell=partial(_as_named, source=source, root=root))
+    confirmation = Confirmation(decision)
+    return replace(proposal, found=confirmation.found, confirmation=confirmation)
+
+
+def experiment_for(
+    read: Read, test: CentralReading | None, name: str, cache: Path, training: Training, *, spell: Spelling = str
+) -> Proposal:
+    """An experiment for data that have been read, without the lines on what they hold. Raises ConfigError."""
+    data, found, owners, note = read.data, read.images, read.owners, read.note
     method = training.method_for(found.objective)
     backbone, reason = (
         (training.backbone, _origin(training.backbone)) if training.backbone else fitting_backbone(owners)
@@ -193,15 +216,15 @@ def propose(
     private = PrivateRun.of_owners(training.epsilon, owners) if training.epsilon else None
     text = TEXT.format(
         name=json.dumps(name),
-        data=_data_text(data, source, root),
+        data=_data_text(data, spell),
         classes=_classes_text(found),
         partition=_partition_text(data.partition),
         owners=f"{counted(len(owners.clients), 'owner')}: {listed(list(owners.for_display(data).clients))} ({note})",
         hold_out=f"{_hold_out_text(data)}  # only tests on a domain, and never trains on it",
-        test=_test_text(test.dataset, source, root) if test else "",
+        test=_test_text(test.dataset, spell) if test else "",
         reason=reason,
         fit=f"\n  fit: {fit}  # {why}" if fit else "",
-        public=public_text(_as_named(Path(os.path.abspath(training.public)), source, root)) if training.public else "",
+        public=public_text(spell(Path(os.path.abspath(training.public)))) if training.public else "",
         **common_texts(method, backbone, found.objective, private),
     )
     notes: tuple[str, ...] = ()
@@ -216,8 +239,7 @@ def propose(
     if training.method or (private and found.objective == "captions"):
         _check(text, data, owners.classes)
     chosen = f"backbone {backbone}: {reason}" + (f"\nfit {fit}: {why}" if fit else "")
-    confirmation = Confirmation(decision)
-    return Proposal(text, owners, chosen, confirmation.found, confirmation, notes, test.lines if test else ())
+    return Proposal(text, owners, chosen, privacy=notes, of_test=test.lines if test else ())
 
 
 @remembering_files()
@@ -229,7 +251,8 @@ def propose_site(images: Path, root: str, cache: Path, choices: Choices | None =
     data, found = decision.trial.data, decision.trial.images
     if data.name == "folder" and not choices.names_classes and share_no_class(found):
         raise _classes_or_patients(decision)
-    text = SITE_TEXT.format(data=_data_text(data, source, root), classes=_classes_text(found))
+    spell = partial(_as_named, source=source, root=root)
+    text = SITE_TEXT.format(data=_data_text(data, spell), classes=_classes_text(found))
     if data.hold_out:
         text += f"  {_hold_out_text(data)}\n"
     confirmation = Confirmation(decision)
@@ -288,29 +311,30 @@ def _check(text: str, data: Data, classes: tuple[str, ...]) -> None:
         raise ConfigError(refused.message, hint=hint)
 
 
-def _data_text(data: Data, source: Path, root: str) -> str:
-    """The beginning of the section `data`. source, root: a path, and how the file names it."""
-    lines = [f"    {key}: {_value_text(value, source, root)}" for key, value in data.params.items()]
+def _data_text(data: Data, spell: Spelling) -> str:
+    """The beginning of the section `data`."""
+    lines = [f"    {key}: {_value_text(value, spell)}" for key, value in data.params.items()]
     params = f" {{{lines[0].strip()}}}" if len(lines) == 1 else "\n".join(["", *lines])
     return f"data:\n  name: {data.name}\n  params:{params}"
 
 
-def _test_text(dataset: Choice, source: Path, root: str) -> str:
+def _test_text(dataset: Choice, spell: Spelling) -> str:
     """The key `data.test`, with the line break before it."""
-    text = _data_text(Data(name=dataset.name, params=dataset.params), source, root)
+    text = _data_text(Data(name=dataset.name, params=dataset.params), spell)
     return "\n" + textwrap.indent(text.replace("data:", "test:  # the central test set, which no owner has", 1), "  ")
 
 
 def _as_named(path: Path, source: Path, root: str) -> str:
+    """source, root: a path, and how the file names it."""
     try:
         return root if path == source else os.path.normpath(os.path.join(root, os.path.relpath(path, source)))
     except ValueError:  # on another drive of Windows
         return str(path)
 
 
-def _value_text(value: Any, source: Path, root: str) -> str:
+def _value_text(value: Any, spell: Spelling) -> str:
     if isinstance(value, Path):
-        value = _as_named(value, source, root)
+        value = spell(value)
     if isinstance(value, Mapping):
         pairs = (f"{_key_text(key)}: {json.dumps(inner, ensure_ascii=False)}" for key, inner in value.items())
         return f"{{{', '.join(pairs)}}}"

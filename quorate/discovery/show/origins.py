@@ -20,7 +20,6 @@ from quorate.discovery.check.unused_tables import short_path
 from quorate.discovery.propose.layout_roles import field_in
 from quorate.discovery.reading import COLUMN_OF
 from quorate.infra.terminal.formatting import counted, listed
-from quorate.schemas.advice import Wording
 from quorate.schemas.experiment import Data
 
 MOST_OWNERS = 30
@@ -58,16 +57,13 @@ class Origins:
     def groups(self) -> str:
         """A line on the groups."""
         images = self._images
-        if not (count := len(set(images.groups) - {""})):
-            return "no groups: each image counts as independent"
+        if not any(images.groups):
+            return group_count(images)
         ways = list(filter(None, [self._named("group"), *map(_rule_text, self._recipe.groups)]))
         if images.selection and not ways and any(GROUP_COLUMN in table.columns for table in self._tables):
             ways = [f"the column {GROUP_COLUMN!r}"]
         ways += ["the DICOM tags"] if any(map(tags_of, images.paths)) else []
-        alone = images.groups.count("")
-        rest = f"; {counted(alone, 'image')} without a group count{'s' * (alone == 1)} as independent" if alone else ""
-        origin = Wording(f" from {' and '.join(ways) or self._of('group')}", datasets="")
-        return counted(count, "group") + origin + rest
+        return group_count(images, f" from {' and '.join(ways) or self._of('group')}")
 
     @property
     def of_split(self) -> str:
@@ -138,6 +134,15 @@ def origins(images: Images, data: Data) -> Iterator[str]:
     yield from found.joins()
     if found.unused_columns:
         yield f"columns that were not used: {', '.join(found.unused_columns)}"
+
+
+def group_count(images: Images, origin: str = "") -> str:
+    """A line on the groups. origin: words on where they come from."""
+    if not (count := len(set(images.groups) - {""})):
+        return "no groups: each image counts as independent"
+    alone = images.groups.count("")
+    rest = f"; {counted(alone, 'image')} without a group count{'s' * (alone == 1)} as independent" if alone else ""
+    return counted(count, "group") + origin + rest
 
 
 def class_counts(images: Images) -> str:

@@ -7,12 +7,15 @@ from dataclasses import replace
 from pathlib import Path
 
 from quorate.data.findings import Finding
+from quorate.data.images import Images
 from quorate.data.splitting.owners import Owners
 from quorate.data.train_test_split import PARTS
 from quorate.discovery.check.trial import Trial
 from quorate.discovery.show.origins import MOST_OWNERS, Origins, class_counts
 from quorate.infra.terminal.formatting import counted, listed, plain
-from quorate.schemas.advice import Wording, for_caller
+from quorate.schemas.advice import for_caller
+
+NO_GIVEN_SPLIT = "no split is given: Quorate makes one"
 
 
 def reading_lines(trial: Trial, findings: Iterable[Finding], root: Path) -> list[str]:
@@ -25,56 +28,62 @@ def reading_lines(trial: Trial, findings: Iterable[Finding], root: Path) -> list
 def _found(trial: Trial) -> Iterator[str]:
     images, recipe = trial.images, trial.reading.recipe
     origins = Origins(images, trial.data, replace(recipe, layout=trial.reading.layout))
-    line = counted(len(images), "image")
-    if images.groups:
-        line += f" in {counted(len(set(images.groups) - {''}), 'group')}"
+    line = image_count(images)
     if recipe.file and recipe.target != "caption":
         has_labels = recipe.flags or recipe.main_column(recipe.target)
-        line += _origin(f", {'labels' if has_labels else 'roles'} from {recipe.file}")
-    yield line + _origin(f", layout {' and '.join(recipe.layout)}") if recipe.layout else line
+        line += f", {'labels' if has_labels else 'roles'} from {recipe.file}"
+    yield f"{line}, layout {' and '.join(recipe.layout)}" if recipe.layout else line
     if images.classes:
-        origin = _origin(f"; from {origins.of_classes}")
-        yield f"{counted(len(images.classes), 'class')}: {class_counts(images)}" + origin
-        if images.objective == "multi_label":
-            several, without = sum(len(own) > 1 for own in images.texts), images.texts.count(())
-            none = "no known one" if images.unknown else "none"
-            yield f"an image may have several labels: {several:,} have more than one, and {without:,} have {none}"
+        yield f"{counted(len(images.classes), 'class')}: {class_counts(images)}; from {origins.of_classes}"
+        yield from several_labels(images)
     else:
-        yield Wording(f"captions from {origins.of_classes}", datasets="the images have captions")
-    sizes = [f"{name} ({len(owner.images):,})" for name, owner in trial.owners.clients.items()]
-    are_real = len(sizes) > 1 and not trial.has_simulated_owners
+        yield f"captions from {origins.of_classes}"
+    are_real = len(trial.owners.clients) > 1 and not trial.has_simulated_owners
     source = f"from {origins.of_owners}" if are_real and origins.of_owners else trial.note
-    yield f"{counted(len(sizes), 'owner')}: {listed(sizes, MOST_OWNERS)}" + _origin(f"; {source}")
-    yield from _respelled(trial.owners) if are_real else ()
+    yield f"{owner_sizes(trial.owners)}; {source}"
+    yield from respelled(trial.owners) if are_real else ()
     if trial.owners.held_out:
         yield f"only tested on: {listed(list(trial.owners.held_out))}"
     yield from origins.domains()
     yield origins.groups()
-    if origins.of_split:
-        yield "split" + _origin(f" from {origins.of_split}") + _parts(trial)
-    else:
-        yield "no split is given: Quorate makes one"
+    yield f"split from {origins.of_split}{part_sizes(images, trial.owners)}" if origins.of_split else NO_GIVEN_SPLIT
     yield from origins.joins()
 
 
-def _origin(words: str) -> str:
-    """Words on a table or a folder, which a caller with datasets has never seen."""
-    return Wording(words, datasets="")
+def image_count(images: Images) -> str:
+    """Count the images and their groups."""
+    groups = f" in {counted(len(set(images.groups) - {''}), 'group')}" if images.groups else ""
+    return counted(len(images), "image") + groups
 
 
-def _respelled(owners: Owners) -> list[str]:
+def several_labels(images: Images) -> list[str]:
+    """A line on the images with several labels and with none, if there can be such."""
+    if images.objective != "multi_label":
+        return []
+    several, without = sum(len(own) > 1 for own in images.texts), images.texts.count(())
+    none = "no known one" if images.unknown else "none"
+    return [f"an image may have several labels: {several:,} have more than one, and {without:,} have {none}"]
+
+
+def owner_sizes(owners: Owners) -> str:
+    """Count the owners, and the images of each."""
+    sizes = [f"{name} ({len(owner.images):,})" for name, owner in owners.clients.items()]
+    return f"{counted(len(sizes), 'owner')}: {listed(sizes, MOST_OWNERS)}"
+
+
+def respelled(owners: Owners) -> list[str]:
     """A line on the owners whose names in the data have letters that a run's names cannot have."""
     names = {name: (owner.images.clients or owner.images.domains)[0] for name, owner in owners.clients.items()}
     pairs = [f"{name} is {own}" for name, own in names.items() if not own.isascii()]
     return [f"owners get names in ASCII: {listed(pairs, MOST_OWNERS)}"] if pairs else []
 
 
-def _parts(trial: Trial) -> str:
+def part_sizes(images: Images, owners: Owners) -> str:
     """Count the images of each part. Added validation images count after the groups were kept together."""
-    sizes = Counter(trial.images.parts)
-    if trial.images.is_val_added:
-        val = sum(len(owner.parts.val) for owner in trial.owners.clients.values())
+    sizes = Counter(images.parts)
+    if images.is_val_added:
+        val = sum(len(owner.parts.val) for owner in owners.clients.values())
         sizes["train"], sizes["val"] = sizes["train"] + sizes["val"] - val, val
     counts = [f"{part} ({sizes[part]:,})" for part in PARTS if sizes[part]]
-    given = f"; val is part of the {sizes['train'] + sizes['val']:,} given for training" * trial.images.is_val_added
+    given = f"; val is part of the {sizes['train'] + sizes['val']:,} given for training" * images.is_val_added
     return f": {', '.join(counts)}{given}" if counts else ""
