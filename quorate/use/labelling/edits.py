@@ -56,7 +56,7 @@ class Edits:
         if self._restored:
             text = f"{self._name} was behind its log, and has {counted(len(self._restored), 'answer')} again"
             cure = "to be asked again, empty the label and the selection" if self.is_partial else "load it again"
-            yield f"{text}: {listed(self._restored)} ({cure})"
+            yield f"{text}: {listed(self._restored, 3)} ({cure})"
         if self._overruled:
             yield f"edits in {self._name} replace newer answers: {listed(self._overruled)}"
         if self._deleted and not self._is_users:
@@ -149,7 +149,8 @@ class Edits:
         if not self._is_users:
             rows = {key: row for key, row in rows.items() if Entry() not in self._history.edits(key, self.revision)}
         self.rows |= {key: row._replace(entry=Entry()) for key, row in rows.items()}
-        return [f"{row.picture.path} ({row.entry.label or 'skipped'})" for row in rows.values()]
+        present = (row for key, row in rows.items() if key in self._labels.images)
+        return [f"{row.picture.path} ({row.entry.label or 'skipped'})" for row in present]
 
     def _behind(self) -> list[str]:
         rows: Mapping[int, Row] = self._history.rows | self.rows

@@ -69,7 +69,7 @@ class Options:
 
 @contextmanager
 def open_session(folder: Path, options: Options, cache: Path) -> Iterator[Session]:
-    """Yield a session. Others may be open on the same table. Raises ConfigError, DataError, and StoreError at the end."""
+    """Yield a session, beside any others on the table. Raises ConfigError, DataError, and StoreError at the end."""
     folder = _absolute(folder)
     options = replace(options, classes=checked_classes(options.classes))
     table = _absolute(options.to) if options.to else folder / TABLE

@@ -172,7 +172,8 @@ class LabelTable:
     def _is_short(self, place: int) -> bool:
         cells = self._rows[place] or ()
         revisions = {len(self._cell(own or (), REVISION_COLUMN)) for own in self._rows[self._top + 1 :]}
-        is_cut = len(cells) < len(self._titles) or len(self._cell(cells, REVISION_COLUMN)) < max(revisions, default=0)
+        revision = self._cell(cells, REVISION_COLUMN)
+        is_cut = len(cells) < len(self._titles) or 0 < len(revision) < max(revisions, default=0)
         return place > self._top and is_cut and bool(self._cell(cells, "path"))
 
     def _line(self, place: int) -> Line | None:
