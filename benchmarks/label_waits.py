@@ -1,6 +1,6 @@
 """How long `quorate label` keeps its user waiting, among many cached images with features of SigLIP's size.
 
-    python -m benchmarks.label_waits FOLDER [--images 100000] [--labelled 0]
+    python -m benchmarks.label_waits FOLDER [--images 100000]
 
 The folder gets made-up images and their cache, about 1.7 GB. The table lists all images, so that each answer changes a
 large file. A batch is timed as the page asks for it, with all that the session does for it.
@@ -11,7 +11,6 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from random import Random
 from statistics import median
 from unittest import mock
 
@@ -37,8 +36,8 @@ def timed(times: Times) -> Iterator[None]:
     times.append((time.perf_counter() - wall, time.process_time() - cpu))
 
 
-def flat_archive(folder: Path, images: int, labelled: int) -> dict[str, str]:
-    """Write `archive/` with a table that has so many labels, and return the true class of each file."""
+def flat_archive(folder: Path, images: int) -> dict[str, str]:
+    """Write `archive/` with a table that has no labels yet, and return the true class of each file."""
     made_up.prepare(folder, [images], CLASSES)
     files = made_up.files(folder, *np.load(folder / made_up.LABELS))
     if not (folder / "archive").exists():
@@ -47,8 +46,7 @@ def flat_archive(folder: Path, images: int, labelled: int) -> dict[str, str]:
             os.link(file, folder / "archive" / file.name)
     for hidden in (folder / "archive").glob(".labels.csv.*"):
         hidden.unlink()
-    known = set(Random(0).sample(files, labelled))
-    rows = "".join(f"{own.name},{own.parent.name * (own in known)},\n" for own in files)
+    rows = "".join(f"{own.name},,\n" for own in files)
     (folder / "archive/labels.csv").write_text(f"path,label,selection\n{rows}", encoding="utf-8")
     return {file.name: file.parent.name for file in files}
 
@@ -67,11 +65,10 @@ def measure(session: Session, truth: dict[str, str], batches: int, times: dict[s
 @click.command()
 @click.argument("folder", type=click.Path(path_type=Path))
 @click.option("--images", default=100_000, show_default=True)
-@click.option("--labelled", default=0, show_default=True, help="Images that have a label at the start.")
 @click.option("--batches", default=25, show_default=True)
-def main(folder: Path, images: int, labelled: int, batches: int) -> None:
+def main(folder: Path, images: int, batches: int) -> None:
     """Print the median and the longest time of each wait."""
-    truth = flat_archive(folder, images, labelled)
+    truth = flat_archive(folder, images)
     plain = made_up.features_in(folder)
     features = plain, image_features(plain, with_statistics=True)
     options = opening.Options(classes=sorted(set(truth.values())))

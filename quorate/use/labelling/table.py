@@ -79,8 +79,10 @@ class LabelTable:
         self._roles = [role for role in ROLES if role in columns]
         self.unfinished = None if is_ended or not self._is_short(len(self._rows) - 1) else len(self._rows) - 1
         self.lines = {place: line for place in range(top + 1, len(self._rows)) if (line := self._line(place))}
+        self._add_column(SELECTION_COLUMN, len(self._titles))
+        self._group_place = len(self._titles)
         for role in _OWN:
-            self._add_column(role)
+            self._add_column(role, len(self._titles))
 
     @classmethod
     def new(cls, file: Path, listing: Listing, rows: Mapping[int, Mapping[str, str]], roles: Iterable[str]) -> Self:
@@ -92,7 +94,9 @@ class LabelTable:
             (cells.cell(image), *(kept_as_text(values.get(role, "")) for role in header[1:]))
             for image, values in rows.items()
         ]
-        return cls(file, Text([header, *body]), 0, {title: place for place, title in enumerate(header)})
+        table = cls(file, Text([header, *body]), 0, {title: place for place, title in enumerate(header)})
+        table._group_place = header.index("label") + 1
+        return table
 
     @classmethod
     def read(cls, file: Path, listing: Listing) -> Self:
@@ -125,7 +129,7 @@ class LabelTable:
 
     def fill_groups(self, groups: Mapping[int, str]) -> None:
         """Add the column of the groups, and fill its empty cells. groups: by the places of the rows."""
-        self._add_column("group")
+        self._add_column("group", self._group_place)
         for place, group in groups.items():
             self._rows[place] = self._changed(self._rows[place] or (), {}, [("group", group)])
 
@@ -210,12 +214,13 @@ class LabelTable:
         column = self.columns.get(role, len(cells))
         return cells[column].strip() if column < len(cells) else ""
 
-    def _add_column(self, role: str) -> None:
-        if role not in self.columns:
-            self.columns[role] = len(self._titles)
-            self._rows[self._top] = (*self._titles, role)
-            body = self._rows[self._top + 1 :]
-            self._rows[self._top + 1 :] = [cells and self._changed(cells, {}) for cells in body]
+    def _add_column(self, role: str, place: int) -> None:
+        if role in self.columns:
+            return
+        body = (cells and self._changed(cells, {}) for cells in self._rows[self._top + 1 :])
+        self._rows[self._top + 1 :] = [cells and (*cells[:place], "", *cells[place:]) for cells in body]
+        self._rows[self._top] = (*self._titles[:place], role, *self._titles[place:])
+        self.columns = {own: old + (old >= place) for own, old in self.columns.items()} | {role: place}
 
 
 def other_kind(source: Path, target: str, hint: str) -> DataError:
