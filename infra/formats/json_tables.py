@@ -33,19 +33,24 @@ Record = dict[str, str]
 def as_csv(file: Path, data: bytes) -> bytes:
     """The rows of a JSON file as CSV in UTF-8, with a header. Raises DataError."""
     try:
-        records = list(_records(parse(data)))
+        return flattened(file, parse(data))
     except (ValueError, RecursionError) as e:
         raise DataError(f"cannot read {file} as JSON: {e}") from None
+
+
+def flattened(file: Path, value: Any) -> bytes:
+    """The same for the value that was parsed from a file. Raises DataError."""
+    records = list(_records(value))
     header = list(dict.fromkeys(name for record in records for name in record))
     header.sort(key=lambda name: name.endswith(ALL_CHOICES))  # the other columns keep their numbers
     for name in (name for name in header if name.endswith(ALL_CHOICES)):
         _add_single_choices(records, name)
     if len(header) > MOST_COLUMNS:
         raise DataError(f"{file} would have more than {MOST_COLUMNS} columns", hint="save the labels as a CSV file")
-    return write_records(header, records)
+    return _write_records(header, records)
 
 
-def write_records(header: list[str], records: list[Record]) -> bytes:
+def _write_records(header: list[str], records: list[Record]) -> bytes:
     """These columns of some records as CSV in UTF-8."""
     writer = csv.DictWriter(text := io.StringIO(), header, extrasaction="ignore")
     writer.writeheader()

@@ -41,6 +41,7 @@ from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, Setting, with_values
 from quorate.schemas.from_events.protection import why_all_wait
+from quorate.schemas.migrations.readings import as_read
 from quorate.schemas.names import unknown_names
 from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.schemas.run_records import Commit
@@ -166,7 +167,7 @@ def check_same_split(experiment: Experiment, last: Commit, blobs: BlobStore, env
     """Raises DataError if a run would go on with other images, and ConfigError if it would split them anew."""
     setting = moved_setting(Setting.model_validate_json(blobs.get(last.setting)), experiment)
     if setting.split and (data := experiment.data):
-        require_known(data_owners.read_images(data, environment.cache), setting.split, data)
+        require_known(data_owners.read_images(as_read(data, experiment), environment.cache), setting.split, data)
     if setting.split or RunData(setting, last.run, environment.cache, None).list_id():
         return
     now = {name: len(own.parts.train) for name, own in read_owners(experiment, environment).clients.items()}
@@ -237,7 +238,7 @@ def read_data(experiment: Experiment, environment: Settings) -> tuple[Images, Ow
     if experiment.data is None:
         sites = ", ".join(experiment.sites or ())
         raise ConfigError(f"the data are at {sites} and can only be checked there", hint=Command("check", "site.yaml"))
-    images = data_owners.read_images(experiment.data, environment.cache)
+    images = data_owners.read_images(as_read(experiment.data, experiment), environment.cache)
     images = ignoring_copies(images) if "split" in experiment.legacy else with_copies(images, environment.cache)
     splitter = Splitter.of(experiment, experiment.data)
     owners = splitter.owners(images, splitter.decide(images)[0] if splitter.cross_validates else None)

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from quorate.api.comparison import Comparison
 from quorate.api.findings import Findings
@@ -214,6 +214,9 @@ def evaluate(
     rename: Mapping[str, str] | None = None,
     roles: Mapping[str, str | Sequence[str] | None] | None = None,
     unknown: str | Mapping[str, str] | None = None,
+    match: Literal["path", "name"] | None = None,
+    keep: str | Sequence[str] = (),
+    drop: str | Sequence[str] = (),
 ) -> "Evaluation | RetrievalEvaluation":
     """Score a model on all images of a folder, a table, an experiment or a site.yaml, as `quorate evaluate` does.
 
@@ -222,14 +225,27 @@ def evaluate(
     model: a run, an export or an adapter file; or a result of `load`, which chooses a variant, an owner or a version.
     by: columns to split the scores by: those of the table, `owner`, or DICOM tags.
     against: a second model, to test the difference on the same images. html: a file for the page.
-    layout, exclude, columns, root, encoding, rename, roles, unknown: as in `init`. Raises ConfigError, DataError.
+    layout, exclude, columns, root, encoding, rename, roles, unknown, match, keep, drop: as in `init`.
+    Raises ConfigError, DataError.
     """
     logs.set_up_library()
     from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
     from quorate.discovery.reading import Choices  # noqa: PLC0415
     from quorate.use.scoring import evaluation  # noqa: PLC0415
 
-    choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
+    choices = Choices.checked(
+        layout,
+        exclude,
+        columns,
+        root,
+        encoding,
+        classes=rename,
+        roles=roles,
+        unknown=unknown,
+        match=match,
+        keep=keep,
+        drop=drop,
+    )
     site = model._wanted.site if isinstance(model, Result) else None
     with standard_settings(), ExitStack() as stack:
         models = _compared(_opened(model, stack, as_predicting=True), against, stack)
@@ -255,13 +271,16 @@ def adapt(
     rename: Mapping[str, str] | None = None,
     roles: Mapping[str, str | Sequence[str] | None] | None = None,
     unknown: str | Mapping[str, str] | None = None,
+    match: Literal["path", "name"] | None = None,
+    keep: str | Sequence[str] = (),
+    drop: str | Sequence[str] = (),
     verbose: bool = True,
 ) -> Result:
     """Adapt a model to a few labelled images, as `quorate adapt` does. Returns the new model, which is an export.
 
     model, images: as in `evaluate`. to: the new folder.
     keep_shares: expect uneven classes, as in the images or the model's run. shares: name them, as in `{"rare": 0.05}`.
-    layout, exclude, columns, root, encoding, rename, roles, unknown: as in `init`.
+    layout, exclude, columns, root, encoding, rename, roles, unknown, match, keep, drop: as in `init`.
     verbose: whether to print on stderr how the result compares; `Result.adaptation` has the same figures.
     Raises ConfigError, DataError.
     """
@@ -271,12 +290,24 @@ def adapt(
     from quorate.discovery.reading import Choices  # noqa: PLC0415
     from quorate.use.adapting.adaptation import check_objective  # noqa: PLC0415
 
-    choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
-    folder, keep = Path(to).expanduser(), adapting.shares_to_keep(keep_shares, shares)
+    choices = Choices.checked(
+        layout,
+        exclude,
+        columns,
+        root,
+        encoding,
+        classes=rename,
+        roles=roles,
+        unknown=unknown,
+        match=match,
+        keep=keep,
+        drop=drop,
+    )
+    folder, kept = Path(to).expanduser(), adapting.shares_to_keep(keep_shares, shares)
     adapting.check_target(folder)
     with standard_settings(), ExitStack() as stack:
         parent = _opened(model, stack, check_objective)
-        adapted = adapting.adapt_and_export(parent, _labelled(images), choices, folder, keep=keep)
+        adapted = adapting.adapt_and_export(parent, _labelled(images), choices, folder, keep=kept)
     if verbose:
         print(*map(plain, map(spelled, (*adapted.notes, *adapting.summary(adapted)))), sep="\n", file=sys.stderr)
     return Result(folder, weights=parent.wanted.weights, plugins=parent.wanted.plugins, site=parent.wanted.site)

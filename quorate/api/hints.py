@@ -16,7 +16,7 @@ SWITCHES = {"best", "keep-shares", "onnx", "single-output", "verbose"}
 NOUNS = {"epsilon", "method", "name", "public"}
 """Without a value, these are words of the sentence, as in "choose another name"."""
 OF_LOAD = {"best", "client", "error-rate", "group", "owner", "plugin", "variant", "version", "weights"}
-READING = {"column", "encoding", "exclude", "layout", "rename", "role", "root", "unknown"}
+READING = {"column", "drop", "encoding", "exclude", "keep", "layout", "match", "rename", "role", "root", "unknown"}
 FUNCTIONS = {
     "adapt": {*READING, *OF_LOAD, "to"},
     "check": {"verbose"},

@@ -3,7 +3,7 @@
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from quorate.api.hints import python_hints
 from quorate.api.result import Result
@@ -29,6 +29,9 @@ def next_images(
     columns: Mapping[str, str | int | None] | None = None,
     encoding: str | None = None,
     labeller: str | None = None,
+    match: Literal["path", "name"] | None = None,
+    keep: str | Sequence[str] = (),
+    drop: str | Sequence[str] = (),
 ) -> list[Path]:
     """Return the images of a folder to label next, as `quorate label` chooses them; none if all have an answer.
 
@@ -40,7 +43,7 @@ def next_images(
     one is wrong, none is saved. An answer that was given before does not undo a correction in the table.
     model: a run, an export or a result, which helps to choose. to: the table, in place of `labels.csv` in the folder.
     backbone: in place of that of the model, or the one that `init` takes.
-    roles: the patients, as in `{"group": "name:1"}`. exclude, columns, encoding: as in `init`.
+    roles: the patients, as in `{"group": "name:1"}`. exclude, columns, encoding, match, keep, drop: as in `init`.
     labeller: a name for each of several callers, who then get different images.
 
     Raises ConfigError, DataError, StoreError.
@@ -63,7 +66,7 @@ def next_images(
         size=count,
         backbone=backbone,
         model=model._wanted if isinstance(model, Result) else None if model is None else Wanted(str(model)),
-        choices=Choices.checked((), exclude, columns, None, encoding, roles=roles),
+        choices=Choices.checked((), exclude, columns, None, encoding, roles=roles, match=match, keep=keep, drop=drop),
         is_brief=True,
         labeller=None if labeller is None else str(labeller),
     )
@@ -72,9 +75,7 @@ def next_images(
         if isinstance(answers, Mapping):
             notices += take(session, given_answers(session, answers)).warnings()
         elif answers is not None:
-            notices += take(
-                session, read_answers(session, Path(answers).expanduser(), session.record.encoding)
-            ).warnings()
+            notices += take(session, read_answers(session, Path(answers).expanduser(), options.choices)).warnings()
         images = session.whole_batch(PYTHON)
     for text in (
         *(str(own) for own in session.findings if own.level == "warning"),

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from quorate.api.functions import USE_TRAIN, as_yaml_value, run
 from quorate.api.hints import Datasets, python_hints
@@ -31,6 +31,8 @@ def train(
     test: Any = None,
     classes: Sequence[str] | Mapping[Any, str] | None = None,
     rename: Mapping[str, str] | None = None,
+    keep: str | Sequence[str] = (),
+    drop: str | Sequence[str] = (),
     method: str | Mapping[str, Any] | None = None,
     backbone: str | None = None,
     epsilon: float | None = None,
@@ -49,12 +51,14 @@ def train(
     classes: the names of integer labels. If a dataset has some of these names itself, its own numbers count. It is
     refused if an owner's integers may mean other classes. A dict may also give new names by the old ones.
     rename: other names for classes, such as `{"n01": "tench"}`. Classes that get the same name become one.
+    keep, drop: classes such as "unknown", which may stand for a missing label, to train on or to leave out.
     method, backbone, epsilon, public: as in `init`. name, callback, verbose, changes: as in `run`.
 
     The images are copied to `python/` in QUORATE_CACHE, and stay there. Raises what `init` and `run` raise.
     """
     logs.set_up_library()
     from quorate.api.ending import print_ending  # noqa: PLC0415
+    from quorate.discovery.reading import as_texts  # noqa: PLC0415
     from quorate.discovery.show import experiment_dict, given_data, new_experiment  # noqa: PLC0415
 
     if isinstance(method, Mapping):
@@ -63,7 +67,8 @@ def train(
     names = _class_names(classes, rename)
     training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
     of_public = training.read_public()
-    data, central = _copied(owners, test, names, name, is_quiet=not verbose)
+    answers = {key: list(as_texts(own)) for key, own in (("keep", keep), ("drop", drop)) if own}
+    data, central = _copied(owners, test, names, name, answers, is_quiet=not verbose)
     proposal = given_data.propose_given(data, central, "python", settings.read().cache, training)
     if verbose:
         _print_found(proposal, of_public, fields=False)
@@ -90,6 +95,9 @@ def init(
     rename: Mapping[str, str] | None = None,
     roles: Mapping[str, str | Sequence[str] | None] | None = None,
     unknown: str | Mapping[str, str] | None = None,
+    match: Literal["path", "name"] | None = None,
+    keep: str | Sequence[str] = (),
+    drop: str | Sequence[str] = (),
     method: str | None = None,
     backbone: str | None = None,
     epsilon: float | None = None,
@@ -106,6 +114,7 @@ def init(
     rename: other names for classes, such as `{"cats": "cat"}`. html: a file for the page with the pictures.
     roles: the [fields](../data.md#choose-the-roles) of `class`, `owner`, `group`, `split`, as in `{"group": "name:1"}`.
     unknown: what [unknown labels](../data.md#unknown-labels) mean: "absent", or `{"uncertain": "present"}`.
+    match, keep, drop: the answers to [its questions](../data.md#when-quorate-asks), such as `drop="status=rejected"`.
     method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
     public: a folder of unlabelled images of no owner, for "fedmd", "feddf" and "perada".
     test: a folder or a table with one [central test set](../data.md#one-test-set-for-all) for all owners.
@@ -117,7 +126,19 @@ def init(
     from quorate.discovery.reading import Choices  # noqa: PLC0415
     from quorate.discovery.show import experiment_dict, new_experiment  # noqa: PLC0415
 
-    choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
+    choices = Choices.checked(
+        layout,
+        exclude,
+        columns,
+        root,
+        encoding,
+        classes=rename,
+        roles=roles,
+        unknown=unknown,
+        match=match,
+        keep=keep,
+        drop=drop,
+    )
     training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
     training = replace(training, test=named_test(test))
     proposal = _propose(images, html, choices, training, fields=fields, verbose=verbose)
@@ -138,7 +159,7 @@ def _class_names(classes: Any, rename: Any) -> "ClassNames":
 
 
 def _copied(
-    owners: Any, test: Any, names: "ClassNames", name: str | None, *, is_quiet: bool
+    owners: Any, test: Any, names: "ClassNames", name: str | None, answers: Mapping[str, Any], *, is_quiet: bool
 ) -> "tuple[Data, Data | None]":
     """Copy the datasets, and return the data sets that read the owners' copy and that of the test."""
     from quorate.api.dataset_copy import copy_datasets, copy_test, refuse_other_copy  # noqa: PLC0415
@@ -151,7 +172,7 @@ def _copied(
         print_warning(warning)
     if name is not None:
         refuse_other_copy(str(name), [copy.table for copy in copies], environment)
-    data, *central = (copy.data() for copy in copies)
+    data, *central = (copy.data(**answers) for copy in copies)
     return data, next(iter(central), None)
 
 

@@ -10,6 +10,15 @@ from quorate.schemas.errors import ConfigError
 if TYPE_CHECKING:
     from quorate.discovery.reading import Choices
 
+DOUBTS = together(
+    click.option(
+        "--match", type=click.Choice(["path", "name"]), help="Whether a row may name its image by name alone."
+    ),
+    click.option("--keep", multiple=True, metavar="NAME", help="Take doubtful labels: hidden, status=rejected, NA."),
+    click.option("--drop", multiple=True, metavar="NAME", help="Leave such labels out, or any class."),
+)
+"""The answers to what the reader asks."""
+
 READING = together(
     click.option("--role", "roles", multiple=True, metavar="ROLE=FIELD", help="A field's role: class=folder2."),
     click.option("--layout", multiple=True, metavar="PATTERN", help="What the paths mean: '{class}/{group}/*'."),
@@ -24,6 +33,7 @@ READING = together(
         metavar="[KIND=]MEANING",
         help="Count unknown labels as absent or present: all, or those that are empty, uncertain (-1) or no_column.",
     ),
+    DOUBTS,
 )
 
 
@@ -34,7 +44,10 @@ def take_choices(options: dict[str, Any]) -> "Choices":
     layout, exclude, columns, root, encoding = map(options.pop, ("layout", "exclude", "columns", "root", "encoding"))
     classes, roles = dict(map(_rename, options.pop("renames"))), _roles(options.pop("roles"))
     titles, meanings = dict(map(_column, columns)), _meanings(options.pop("unknown"))
-    return Choices.checked(layout, exclude, titles, root, encoding, classes=classes, roles=roles, unknown=meanings)
+    answers = {name: options.pop(name) for name in ("match", "keep", "drop")}
+    return Choices.checked(
+        layout, exclude, titles, root, encoding, classes=classes, roles=roles, unknown=meanings, **answers
+    )
 
 
 def _meanings(texts: tuple[str, ...]) -> dict[str, str]:

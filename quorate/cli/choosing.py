@@ -13,6 +13,7 @@ import click
 
 from quorate.infra.terminal.formatting import plain
 from quorate.infra.terminal.host_commands import spelled
+from quorate.schemas.advice import Command
 from quorate.schemas.errors import DataError
 
 if TYPE_CHECKING:
@@ -52,10 +53,19 @@ def answer_to(question: "OpenQuestion", page: Path | None, *, is_wanted: bool) -
     if page:
         echo(f"look at {page}", err=True)
     if not can_ask:
+        _show_commands(error.answers if isinstance(error, Question) else ())
         raise error
     echo(error.message, err=True)
     option = _ask(error.answers, can_choose=bool(rows)) if isinstance(error, Question) else None
     return option or ask_roles(rows, files, question.assumed)
+
+
+def _show_commands(answers: Sequence["Answer"]) -> None:
+    """Print the user's command with each answer, ready to copy."""
+    if answers and sys.argv[1:2] == ["init"]:
+        click.echo("choose one:", err=True)
+        for option, _ in answers:
+            click.echo(_shown("  " + Command("init", *sys.argv[2:], option.advice)), err=True)
 
 
 def ask_roles(rows: Sequence["Row"], files: "Files", shown: "Option | None" = None) -> "Option":

@@ -78,8 +78,6 @@ class NewFile:
                     found = propose_site(self.images, path, cache, choices)
                 else:
                     found = propose(self.images, path, run_name(self.images), cache, choices, training=self.training)
-                if found.confirmation and found.confirmation.question and choosing.is_terminal():
-                    raise found.confirmation.question
             except DataError as error:
                 option = self._answer(error, choices, choose=choose)
             else:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from quorate.api.starting_message import print_starting
-from quorate.cli._reading_options import take_choices
+from quorate.cli._reading_options import DOUBTS, take_choices
 from quorate.cli.options import FILE, promise
 from quorate.infra import logs, settings
 from quorate.infra.disk.file_status import exists
@@ -17,6 +17,7 @@ from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import ConfigError
 
 if TYPE_CHECKING:
+    from quorate.discovery.reading import Choices
     from quorate.use.labelling.opening import Options
     from quorate.use.labelling.session import Session
 
@@ -39,8 +40,9 @@ _NOT_OFFERED = {"layout": (), "root": None, "renames": (), "unknown": ()}
 @click.option("--no-browser", is_flag=True, help="Only print the address of the page.")
 @click.option("--role", "roles", multiple=True, metavar="ROLE=FIELD", help="The patients, as for init: group=name:1.")
 @click.option("--exclude", multiple=True, metavar="PATTERN", help="Files or folders to leave out: '*_mask.png'.")
-@click.option("--column", "columns", multiple=True, metavar="ROLE=NAME", help="Of earlier labels: label=grade.")
+@click.option("--column", "columns", multiple=True, metavar="ROLE=NAME", help="Of labels or answers: label=grade.")
 @click.option("--encoding", metavar="NAME", help="Of a table that is not UTF-8: cp1252.")
+@DOUBTS
 def label(
     folder: Path, next_file: Path | None, answers: Path | None, port: int | None, *, no_browser: bool, **named: Any
 ) -> None:
@@ -78,9 +80,9 @@ def label(
         if has_page and session.has_open_images:
             serve_page(session, bound, next_commands=_commands(session, folder), opens_browser=not no_browser)
         if answers:
-            _take(session, answers.expanduser(), is_finished=bool(next_file))
+            _take(session, answers.expanduser(), options.choices, is_finished=bool(next_file))
         if next_file:
-            _hand_out(session, next_file.expanduser())
+            _hand_out(session, next_file.expanduser(), options.choices)
     for line in _summary(session):
         _say(line)
     _say_next(session, folder, next_file)
@@ -123,11 +125,11 @@ def _found(session: "Session") -> Iterator[str]:
         yield finding.line()
 
 
-def _take(session: "Session", file: Path, *, is_finished: bool) -> None:
+def _take(session: "Session", file: Path, choices: "Choices", *, is_finished: bool) -> None:
     """is_finished: if the file is a batch, nobody will fill in its rest."""
     from quorate.use.labelling.answers import read_answers, take  # noqa: PLC0415
 
-    answers = read_answers(session, file, session.record.encoding)
+    answers = read_answers(session, file, choices)
     taken = take(session, answers)
     _say(f"took {path_text(file)}: {taken}")
     for text in taken.warnings():
@@ -136,12 +138,12 @@ def _take(session: "Session", file: Path, *, is_finished: bool) -> None:
         session.release(answers.source)
 
 
-def _hand_out(session: "Session", file: Path) -> None:
+def _hand_out(session: "Session", file: Path, choices: "Choices") -> None:
     from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
     from quorate.use.labelling.answers import check_target, write_batch  # noqa: PLC0415
     from quorate.use.labelling.labellers import name_of  # noqa: PLC0415
 
-    check_target(session, file, session.record.encoding)
+    check_target(session, file, choices)
     with showing_encoding():
         images = session.whole_batch(name_of(file, session.table))
         progress = session.progress()

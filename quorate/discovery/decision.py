@@ -6,42 +6,32 @@ full, so that one more command can settle the classes, the groups and the split.
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from quorate.data._opened_once import remembering_files
-from quorate.data.findings import Finding, note
-from quorate.data.reading.fields import MAIN
-from quorate.data.reading.old_keys import TARGETS
+from quorate.data.findings import Finding
 from quorate.data.reading.path_patterns import literal
 from quorate.discovery.check.doubts import STRAY, other_spellings
 from quorate.discovery.check.trial import Trial, try_reading
 from quorate.discovery.options import Answer, Option, Question, either
 from quorate.discovery.propose.class_answers import class_answers
-from quorate.discovery.propose.columns import MOST_OPTIONS, divide_alike
+from quorate.discovery.propose.columns import divide_alike
 from quorate.discovery.propose.fields import ColumnField, Field, PathField, class_candidates
 from quorate.discovery.propose.files import Files
-from quorate.discovery.propose.search import readings_of
-from quorate.discovery.propose.titles import title_of
-from quorate.discovery.reading import COLUMN_OF, Choices, Reading
+from quorate.discovery.propose.search import best_reading
+from quorate.discovery.reading import Choices
 from quorate.discovery.twins import signature
 from quorate.infra.formats.tables import WrongEncoding
-from quorate.infra.terminal.formatting import counted, listed
-from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import DataError
 
 
 @dataclass(frozen=True)
 class Decision:
-    """The reading to write down, and others that were not tried.
-
-    question: what to ask if somebody can answer. The reading has a warning that says the same.
-    """
+    """The reading to write down."""
 
     trial: Trial
-    others: Sequence[Reading]
     files: Files
-    question: Question | None = None
 
 
 class DoubtfulReading(Question):
@@ -65,63 +55,36 @@ def decide(source: Path, choices: Choices, cache: Path, *, is_site: bool = False
 
 
 def _decide(files: Files, cache: Path, *, is_site: bool) -> Decision:
-    """Try the best reading, leave out owners that add nothing, and ask about the doubts that remain."""
-    decision = _try_best(files, cache, is_site=is_site)
-    if doubt := _needless_owners(decision):
-        option, kept = _only_main_owner(decision)
-        sizes = Counter(decision.trial.images.clients or decision.trial.images.domains)
-        counts = listed([f"{name} has {counted(size, 'image')}" for name, size in sizes.most_common()])
-        decision = _try_best(Files(files.source, option.added_to(files.choices)), cache, is_site=is_site)
-        undo = advise(" (to keep them, add {})", Flag("role", {"owner": "FIELD"})) if doubt.kind == "stray" else ""
-        decision = _with_note(decision, note("one owner", f"{kept} is read, because {doubt.text}; {counts}" + undo))
+    """Try the best reading, and ask about its doubts."""
+    decision = _tried(files, cache, is_site=is_site)
     if doubts := _open_doubts(decision):
         answers = [answer for doubt in doubts for answer in _answers_to(doubt, decision)]
-        answers.append((confirming_option(decision.trial.reading), "the same reading, in spite of this"))
+        answers.append((Option.confirming(decision.trial.reading), "the same reading, in spite of this"))
         distinct = {str(option): (option, gives) for option, gives in answers}
         raise DoubtfulReading(decision, doubts[0].text, list(distinct.values()))
-    for role, what in {"owner": "owners", "labels": "labels", "class": "classes"}.items():
-        decision = _with_rivals(decision, role, what)
+    if not is_site and (answers := _owner_columns(decision)):
+        raise DoubtfulReading(decision, "which column has the owners?", answers)
     return decision
 
 
-def _with_rivals(decision: Decision, role: str, what: str) -> Decision:
-    """Add a warning and a question if the titles of other columns fit a role as well as the guessed one.
-
-    Scripts rely on the guess, unless a group such as `Pathology` speaks for a rival. Then it raises that Question.
-    """
-    recipe, files = decision.trial.reading.recipe, decision.files
-    key, name = COLUMN_OF.get(role, role), "class" if role == "labels" else role
-    if name in files.choices.roles or not (recipe.main_column(role) and (family := files.family_of(recipe))):
-        return decision
-    columns = family.members[0][0]
-    if not (rivals := columns.rivals(key)[: MOST_OPTIONS - 1]):
-        return decision
-    doubt, sheet, place = f"which column has the {what}?", columns.sheet, columns.roles[key]
-    answers = [columns.answer(key, own) for own in (place, *rivals)]
-    if name == "class" and any(title_of(sheet, own).is_of_image for own in rivals):
-        raise Question(f"{files.source}: {doubt}", answers)
-    names = {own.title: own.name for own in files.fields if isinstance(own, ColumnField) and own.table == family.file}
-    titles = [family.column(sheet, own) for own in rivals]
-    others = either([(Option(roles={name: (names.get(title, title),)}), "") for title in titles])
-    text = (
-        f"the {what} come from the column {sheet.header[place]!r}, but {' or '.join(map(repr, titles))} may have them"
-    )
-    warning = Finding("other column", text, option="if so, add " + others, role=name)
-    return replace(_with_note(decision, warning), question=DoubtfulReading(decision, doubt, answers))
-
-
-def _try_best(files: Files, cache: Path, *, is_site: bool) -> Decision:
-    """Try the likeliest reading. If that is a broken table, folders with the same classes take its place."""
-    best, *others = readings_of(files, cache)
+def _tried(files: Files, cache: Path, *, is_site: bool) -> Decision:
+    reading = best_reading(files, cache)
     try:
-        return Decision(try_reading(best, files, cache, is_site=is_site), others, files)
+        return Decision(try_reading(reading, files, cache, is_site=is_site), files)
     except DataError as error:
-        if best.recipe.file and others and others[0].is_folder and others[0].classes.keys() == best.classes.keys():
-            folders = others[0].with_findings(Finding("broken table", f"a table is not used: {error}"))
-            return Decision(try_reading(folders, files, cache, is_site=is_site), others, files)
-        if not (error.hint or files.choices.names_classes or best.recipe.target == "caption"):
-            error.hint = either(class_answers(class_candidates(files.fields), files))
+        if not (error.hint or files.choices.names_classes or reading.recipe.target == "caption"):
+            error.hint = either(class_answers(class_candidates(files.fields)))
         raise
+
+
+def _owner_columns(decision: Decision) -> list[Answer]:
+    """Return the columns whose titles name owners, if there are several that disagree."""
+    recipe, files = decision.trial.reading.recipe, decision.files
+    if "owner" in files.choices.roles or not (recipe.main_column("owner") and (family := files.family_of(recipe))):
+        return []
+    columns = family.members[0][0]
+    others = columns.other_owners()
+    return [columns.answer("client", own) for own in (columns.roles["client"], *others)] if others else []
 
 
 def _open_doubts(decision: Decision) -> list[Finding]:
@@ -148,23 +111,7 @@ def _answers_to(doubt: Finding, decision: Decision) -> list[Answer]:
         return [(Option(roles={"owner": ()}), "no owners")]
     if doubt.kind == "untested" and trial.images.groups and files.choices.roles.get("group"):
         return [(Option(roles={"group": ()}), "no groups; or choose a field with more values")]
-    return class_answers(_other_class_fields(decision), files)
-
-
-def confirming_option(reading: Reading) -> Option:
-    """The option with which the user chooses a reading in spite of doubts."""
-    recipe = reading.recipe
-    if reading.huggingface:
-        return Option(columns={key: str(name) for key, name in reading.huggingface.params.items() if key in TARGETS})
-    if reading.is_folder and recipe.target == "caption":
-        return Option(roles={"caption": tuple(map(str, recipe.roles["caption"]))})
-    if reading.is_folder:
-        return Option.of(reading)
-    if recipe.flags:
-        return Option(roles={"class": ("+".join(recipe.flags),)})
-    title = recipe.main_column(recipe.target)
-    name = title if recipe.tables[MAIN].header else title.removeprefix("column")
-    return Option(columns={COLUMN_OF.get(recipe.target, recipe.target): name})
+    return class_answers(_other_class_fields(decision))
 
 
 def _other_class_fields(decision: Decision) -> list[Field]:
@@ -183,22 +130,6 @@ def _other_class_fields(decision: Decision) -> list[Field]:
 def _is_about_extra_folders(doubt: Finding, trial: Trial) -> bool:
     """Whether a doubt says that folders of copies or illustrations were taken for owners."""
     return doubt.role == "owner" and doubt.kind in ("copies", "stray") and trial.reading.is_folder
-
-
-def _needless_owners(decision: Decision) -> Finding | None:
-    """Return the doubt about preselected owners that add next to nothing to the main one, if there is one."""
-    trial, choices = decision.trial, decision.files.choices
-    doubt = next((own for own in trial.doubts if _is_about_extra_folders(own, trial)), None)
-    if not doubt or choices.layout or "owner" in choices.roles or (choices.names_classes and "domain" in choices.roles):
-        return None
-    if next((own for own in _open_doubts(decision) if _answers_to(own, decision)), doubt) is not doubt:
-        return None  # the classes must be settled first
-    images, main = trial.images, _owners_by_size(trial)[0]
-    # If the user has chosen the classes, a copy with another class adds something.
-    labels = images.labels.tolist() if choices.names_classes else [0] * len(images)
-    pictures = list(zip(map(signature, images.paths), labels, strict=True))
-    kept = {own for own, owner in zip(pictures, images.clients or images.domains, strict=True) if owner == main}
-    return doubt if len(set(pictures) - kept) <= STRAY * len(images) else None
 
 
 def _owners_by_size(trial: Trial) -> list[str]:
@@ -222,8 +153,3 @@ def _highest_folder(name: str, paths: Sequence[str]) -> str:
     folders = (path.lower().split("/")[:-1] for path in paths)
     levels = {own.index(name.lower()) for own in folders if name.lower() in own}
     return f"./{'*/' * min(levels)}{literal(name)}" if len(levels) > 1 else literal(name)
-
-
-def _with_note(decision: Decision, finding: Finding) -> Decision:
-    reading = decision.trial.reading.with_findings(finding)
-    return replace(decision, trial=replace(decision.trial, reading=reading))

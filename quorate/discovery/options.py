@@ -1,13 +1,16 @@
 """What a user may add to `quorate init` to choose a reading, and the error that asks for it."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from pathlib import Path
 from typing import Self, TypeVar
 
+from quorate.data.reading.fields import MAIN
+from quorate.data.reading.old_keys import TARGETS
 from quorate.data.reading.unknown_labels import short_form
-from quorate.discovery.reading import Choices, Reading
-from quorate.schemas.advice import Advice, Command, Flag, Flags, joined
+from quorate.data.reading.unsure import Unsure
+from quorate.discovery.reading import COLUMN_OF, Choices, Reading
+from quorate.schemas.advice import Advice, Flag, Flags, joined
 from quorate.schemas.errors import DataError
 
 C = TypeVar("C", bound=Choices)
@@ -19,18 +22,27 @@ NO_SPLIT = "pass the items without a split, and Quorate makes one"
 
 @dataclass(frozen=True)
 class Option(Choices):
-    """Further choices, which print as flags or arguments. table: what to read in place of the folder."""
-
-    table: Path | None = None
+    """Further choices, which print as flags or arguments."""
 
     @classmethod
-    def of(cls, reading: Reading) -> Self:
-        """The table or the layout of a reading."""
-        return cls(table=reading.recipe.file) if reading.recipe.file else cls(layout=reading.layout)
+    def confirming(cls, reading: Reading) -> Self:
+        """The option with which the user chooses the classes of a reading."""
+        recipe = reading.recipe
+        if reading.huggingface:
+            return cls(columns={key: str(name) for key, name in reading.huggingface.params.items() if key in TARGETS})
+        if reading.is_folder and recipe.target == "caption":
+            return cls(roles={"caption": tuple(map(str, recipe.roles["caption"]))})
+        if reading.is_folder:
+            return cls(layout=reading.layout)
+        if recipe.flags:
+            return cls(roles={"class": ("+".join(recipe.flags),)})
+        title = recipe.main_column(recipe.target)
+        name = title if recipe.tables[MAIN].header else title.removeprefix("column")
+        return cls(columns={COLUMN_OF.get(recipe.target, recipe.target): name})
 
     def then(self, other: "Option") -> "Option":
         """Both options. The other one wins."""
-        return replace(other.added_to(self), table=other.table or self.table)
+        return other.added_to(self)
 
     def added_to(self, choices: C) -> C:
         """The choices with this option, which wins."""
@@ -43,11 +55,14 @@ class Option(Choices):
             exclude=(*choices.exclude, *self.exclude),
             roles={**choices.roles, **self.roles},
             unknown_labels={**choices.unknown_labels, **self.unknown_labels},
+            match=self.match or choices.match,
+            keep=(*choices.keep, *self.keep),
+            drop=(*choices.drop, *self.drop),
         )
 
     @property
     def advice(self) -> Advice:
-        """The flags, and the command if it names a table."""
+        """The flags."""
         values = {
             "layout": self.layout,
             "column": self.columns,
@@ -56,9 +71,11 @@ class Option(Choices):
             "role": self.roles,
             "encoding": self.encoding,
             "unknown": short_form(self.unknown_labels),
+            "match": self.match,
+            "keep": self.keep,
+            "drop": self.drop,
         }
-        flags = [Flag(name, value) for name, value in values.items() if value]
-        return Command("init", self.table, *flags) if self.table else Flags(*flags)
+        return Flags(*(Flag(name, value) for name, value in values.items() if value))
 
     def __str__(self) -> str:
         return str(self.advice)
@@ -77,6 +94,15 @@ class Question(DataError):
     def __init__(self, message: str, answers: Sequence[Answer]) -> None:
         super().__init__(message, hint=either(answers))
         self.answers = answers
+
+
+@contextmanager
+def asking() -> Iterator[None]:
+    """Turn the reader's doubts into questions, whose answers are options."""
+    try:
+        yield
+    except Unsure as e:
+        raise Question(e.message, [(Option(**params), does) for params, does in e.readings]) from None
 
 
 def either(answers: Sequence[Answer]) -> str:

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Self, cast, get_args
 
 from quorate.data.findings import Finding
 from quorate.data.images import Images
@@ -14,6 +14,7 @@ from quorate.data.reading.layouts import check_layout
 from quorate.data.reading.old_keys import COLUMNS, TARGETS
 from quorate.data.reading.path_patterns import Exclusions, placeholders_in
 from quorate.data.reading.recipe import SELECTIONS, Recipe
+from quorate.data.reading.row_images import Match
 from quorate.data.reading.unknown_labels import Meanings, parse_meanings
 from quorate.data.splitting.owners import Owners
 from quorate.data.train_test_split import PARTS
@@ -44,6 +45,7 @@ class Reading:
     question: what the user must decide before it can be used.
     usual_layout: that of the usual folders, which the recipe does not need to name.
     are_domains_owners: without clients, each domain is an owner.
+    labels: the class of each image, or its cell with several. is_titled: a title or a format says that they are labels.
     huggingface: such a data set. Its own library reads it, so the recipe only has its folder.
     """
 
@@ -58,6 +60,8 @@ class Reading:
     usual_layout: tuple[str, ...] = ()
     are_domains_owners: bool = True
     huggingface: Data | None = None
+    labels: Mapping[str, str] = field(default_factory=dict)
+    is_titled: bool = False
 
     @property
     def is_folder(self) -> bool:
@@ -94,6 +98,9 @@ class Choices:
     classes: Mapping[str, str] = field(default_factory=dict)
     roles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     unknown_labels: Meanings = field(default_factory=dict)
+    match: Match | None = None
+    keep: tuple[str, ...] = ()
+    drop: tuple[str, ...] = ()
     split: SplitOfRun | None = None
 
     @property
@@ -119,9 +126,16 @@ class Choices:
         classes: Mapping[str, str] | None = None,
         roles: RoleNames | None = None,
         unknown: str | Mapping[str, str] | None = None,
+        match: str | None = None,
+        keep: str | Sequence[str] = (),
+        drop: str | Sequence[str] = (),
     ) -> Self:
         """The choices as users give them. Raises ConfigError."""
-        layout, exclude = ((texts,) if isinstance(texts, str) else tuple(texts) for texts in (layout, exclude))
+        layout, exclude, keep, drop = map(as_texts, (layout, exclude, keep, drop))
+        if match not in (None, *get_args(Match)):
+            raise ConfigError(f"rows cannot be matched by {match!r}", hint="write path or name")
+        if both := set(keep) & set(drop):
+            raise ConfigError(f"{min(both)!r} is both kept and dropped", hint="choose one")
         columns = columns or {}
         if wrong := sorted(columns.keys() - set(COLUMNS)):
             raise ConfigError(f"no column has the role {wrong[0]!r}", hint=suggestion(wrong[0], COLUMNS))
@@ -139,7 +153,24 @@ class Choices:
             names["caption"], *others = fields.pop("caption")
             if others:
                 raise ConfigError("the role caption takes one column", hint="for numbered ones, write 'caption_*'")
-        return cls(layout, exclude, names, folder, encoding, dict(classes or {}), fields, meanings)
+        return cls(
+            layout,
+            exclude,
+            names,
+            folder,
+            encoding,
+            dict(classes or {}),
+            fields,
+            meanings,
+            cast("Match | None", match),
+            keep,
+            drop,
+        )
+
+
+def as_texts(given: str | Sequence[str]) -> tuple[str, ...]:
+    """Return one text or several as a tuple."""
+    return (given,) if isinstance(given, str) else tuple(map(str, given))
 
 
 def _checked_roles(roles: RoleNames, columns: Mapping[str, str | None]) -> dict[str, tuple[str, ...]]:

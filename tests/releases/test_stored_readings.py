@@ -27,6 +27,7 @@ from quorate.data.images import NO_CLASS, Images
 from quorate.data.splitting.owners import owners_of, read_images
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
+from quorate.schemas.migrations.readings import lenient
 from tests.support.capabilities import needs_case, needs_raw_names
 
 RECORD = Path(__file__).with_name("readings_of_0_17.jsonl.xz")
@@ -127,7 +128,7 @@ def first_difference(reading: Mapping[str, Any], top: Path) -> str:
     """Describe the first difference from a recorded reading; empty if there is none."""
     data = Data.model_validate_json(json.dumps(reading["data"]).replace(TOP, str(top)))
     try:
-        images = read_images(data, top.with_name("cache"))
+        images = read_images(lenient(data), top.with_name("cache"))
         split = split_of(images, data) if "part" in reading["columns"] else {}
     except DataError as e:
         return f"is refused: {e}"

@@ -1,14 +1,18 @@
 """Other tools and Python programs label the batches of `quorate label`."""
 
 import json
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
 import quorate
+from quorate.discovery.options import Question
+from quorate.discovery.reading import Choices
 from quorate.use.labelling.answers import read_answers, take
 from tests.support.labelling import CLASSES, answer, draw, names, opened, rows_of, truth
 from tests.support.site_federation import command
+from tests.support.workbooks import workbook
 
 ARCHIVE = Path("archive")
 TABLE = ARCHIVE / "labels.csv"
@@ -79,9 +83,12 @@ def test_answers_in_another_form_give_the_same_table(name):
         expected = table_rows()
         while session.undo() is not None:
             pass
+    choices = Choices(match="name" if name.startswith(("windows", "export")) else None)
     with opened(ARCHIVE) as session:
-        assert take(session, read_answers(session, Path(name))).labelled == 10
-        assert take(session, read_answers(session, Path(name))).known == 10
+        with pytest.raises(Question, match="--match name") if choices.match else nullcontext():
+            read_answers(session, Path(name))
+        assert take(session, read_answers(session, Path(name), choices)).labelled == 10
+        assert take(session, read_answers(session, Path(name), choices)).known == 10
     assert table_rows() == expected
 
 
@@ -102,6 +109,56 @@ def test_a_partly_wrong_file_changes_nothing(row, named):
     assert named in message
     assert "row 12" in message
     assert rows_of(TABLE) == []
+
+
+def other(path):
+    return next(name for name in CLASSES if name != truth(path))
+
+
+def saved():
+    return {f"archive/{row['path']}": row["label"] for row in rows_of(TABLE)}
+
+
+def test_a_prefilled_label_does_not_beat_the_annotators_answer():
+    paths = handed_out()
+    rows = (
+        f"{truth(path)},/data/local-files/?d={path},{other(path) if n < 3 else truth(path)}"
+        for n, path in enumerate(paths)
+    )
+    Path("project.csv").write_text("\n".join(["choice,image,label", *rows, ""]))
+    assert "--column label=choice" in label("--answers", "project.csv", code=2) and not saved()
+    label("--answers", "project.csv", "--column", "label=choice")
+    assert saved() == {path: truth(path) for path in paths}
+
+
+def cancelled(path, is_refused):
+    result = {"from_name": "kind", "value": {"choices": [other(path) if is_refused else truth(path)]}}
+    return {
+        "data": {"image": f"/data/local-files/?d={path}"},
+        "annotations": [{"result": [result], "was_cancelled": is_refused}],
+    }
+
+
+def rejected(path, is_refused):
+    verdict = {"label": other(path), "answer": "reject"} if is_refused else {"label": truth(path), "answer": "accept"}
+    return {"image": path, "_view_id": "classification"} | verdict
+
+
+@pytest.mark.parametrize("record", [cancelled, rejected])
+def test_skipped_tasks_and_rejected_suggestions_stay_open(record):
+    paths = handed_out()
+    Path("export.json").write_text(json.dumps([record(path, n < 3) for n, path in enumerate(paths)]))
+    label("--answers", "export.json")
+    assert saved() == {path: truth(path) for path in paths[3:]}
+
+
+def test_hidden_and_cancelled_answers_are_asked_about():
+    paths = handed_out()
+    rows = [[path, truth(path), "rejected" if n == 0 else "done"] for n, path in enumerate(paths)]
+    workbook(Path("answers.xlsx"), {"a": [["path", "label", "status"], *rows]}, hidden=[3])
+    assert "--drop hidden --drop status=rejected" in label("--answers", "answers.xlsx", code=2)
+    label("--answers", "answers.xlsx", "--drop", "hidden", "--drop", "status=rejected")
+    assert saved() == {path: truth(path) for path in paths[2:]}
 
 
 def test_a_random_image_without_an_answer_comes_again_and_extra_rows_never_test():

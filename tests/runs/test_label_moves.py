@@ -3,6 +3,8 @@
 import hashlib
 import shutil
 import tempfile
+from collections import Counter
+from contextlib import nullcontext
 from itertools import count
 from pathlib import Path
 
@@ -11,7 +13,11 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 import quorate
+from quorate.discovery.reading import Choices
+from quorate.schemas.errors import DataError
+from quorate.use.labelled.source import read_labelled
 from tests.support.labelling import CLASSES, answer, draw, labels_in, names, opened, rows_of, save, truth, whole_rows
+from tests.support.reading import read_table
 
 ARCHIVE = Path("archive")
 TABLE = ARCHIVE / "labels.csv"
@@ -76,6 +82,22 @@ def assert_labels_are_with_their_pixels(session, camera, given):
     assert all(session.entry(session.listing.places[own]).label == camera.classes[files[own]] for own in labelled)
 
 
+def assert_the_reader_agrees(archive, camera):
+    """`init` and `evaluate`, and a run or a site, give each row's label to a file with its pixels, and to no other."""
+    rows = Counter(row["sha256"] for row in rows_of(archive / "labels.csv") if row["label"])
+    expected = rows & Counter(map(hash_of, archive.rglob("*.png")))
+    readers = (
+        lambda: read_labelled(archive, Choices(), archive.with_name("cache")).images,
+        lambda: read_table(archive / "labels.csv"),
+    )
+    for read in readers:
+        with nullcontext() if expected else pytest.raises(DataError):
+            images = read()
+            contents = list(map(hash_of, images.paths))
+            assert [images.classes[i] for i in images.labels] == [camera.classes[own] for own in contents]
+            assert Counter(contents) == expected
+
+
 KINDS = st.sampled_from(["move", "delete", "bring back", "copy", "swap", "overwrite"])
 CHANGES = st.lists(st.tuples(KINDS, st.sampled_from(PLACES), st.sampled_from(PLACES)), min_size=1, max_size=6)
 
@@ -96,11 +118,14 @@ def test_each_label_stays_with_its_pixels(sittings):
                 change(kind, archive / one, archive / other, camera)
             if saves_old_table:
                 save(archive / "labels.csv", spreadsheet)
+            if given:
+                assert_the_reader_agrees(archive, camera)
             with opened(archive, size=4) as session:
                 for image in session.batch().open[:3]:
                     given.append(hash_of(session.path(image)))
                     session.answer(image, camera.classes[given[-1]])
                 assert_labels_are_with_their_pixels(session, camera, given)
+            assert_the_reader_agrees(archive, camera)
             spreadsheet = spreadsheet or whole_rows(archive / "labels.csv")
 
 
@@ -115,6 +140,8 @@ def test_the_labels_of_a_card_that_is_away_go_to_no_namesake_and_return_with_it(
     (ARCHIVE / "card1").rename("backup")
     for number in range(12):
         camera.shoot(ARCHIVE / f"card2/IMG_{number}.png")
+    with pytest.raises(DataError, match="sha256"):
+        quorate.init(ARCHIVE, backbone="tiny")
     with opened(ARCHIVE) as session:
         assert session.progress().labelled == 0
         assert any("card1" in own.text for own in session.findings if own.level == "warning")

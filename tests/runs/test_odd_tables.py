@@ -29,7 +29,12 @@ def asked(file: Path, **columns: str) -> dict[str, Any]:
     }
 
 
-@pytest.mark.parametrize(("column", "value"), [("label", "NA"), ("client", "NULL"), ("domain", "None")])
+def test_check_refuses_a_class_that_may_be_a_missing_value(images: Path) -> None:
+    file = table(images, odd=lambda i: "blue" if i else "NA")
+    assert 'drop: ["NA"]' in str(quorate.check(asked(file, label="odd")).problems[0])
+
+
+@pytest.mark.parametrize(("column", "value"), [("client", "NULL"), ("domain", "None")])
 def test_check_warns_of_a_name_that_may_be_a_missing_value(images: Path, column: str, value: str) -> None:
     file = table(images, odd=lambda i: "blue" if i else value)
     (warning,) = [w for w in quorate.check(asked(file, **{column: "odd"})).warnings if "missing value" in w]

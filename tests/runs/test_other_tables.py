@@ -1,6 +1,5 @@
 """What the commands say about tables of other images, unused tables, and unused corrections."""
 
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -13,8 +12,6 @@ from quorate.use.labelled.source import read_labelled
 from tests.support.api_experiments import TOY
 from tests.support.layouts import found, photos, table
 from tests.support.site_federation import command
-
-WARNING = "warning: jan.csv lists other files with the same names, such as jan/"
 
 
 @pytest.fixture(autouse=True)
@@ -33,26 +30,12 @@ def february():
     return photos("feb/cat/{i}.png", i=range(20)) + photos("feb/dog/{i}.png", i=range(20, 40))
 
 
-def test_a_table_of_other_files_is_offered_and_used_only_with_a_warning():
+def test_a_table_of_other_files_gives_labels_only_on_request():
     february()
-    said = found("feb").said
-    assert "but jan.csv lists other files" in said and WARNING not in said
-    assert WARNING in found("feb", "--role", "class=label").said
-    assert WARNING in notes("feb", roles={"class": ("label",)})
-    assert WARNING in notes("feb", roles={"split": ("split",)})
-
-
-def test_a_question_says_which_answers_are_about_other_files():
-    photos("feb/{i}.png", i=range(40))
-    with pytest.raises(DataError) as asked:
-        notes("feb")
-    assert "but jan.csv lists other files" in asked.value.hint
-
-
-@pytest.mark.parametrize("bring", [shutil.copytree, shutil.move])
-def test_copied_or_moved_images_are_no_other_files(bring):
-    bring("jan", "feb")
-    assert "other files" not in found("feb", "--role", "class=label").said
+    assert found("feb").experiment.data.name == "folder"
+    with pytest.raises(DataError, match=r"jan/0\.png.*--match name"):
+        notes("feb", roles={"class": ("label",)})
+    assert "column 'label'" in notes("feb", roles={"class": ("label",)}, match="name")
 
 
 def test_an_experiment_names_its_split_and_the_unused_tables_beside_its_own():

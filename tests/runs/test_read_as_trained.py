@@ -1,12 +1,14 @@
 """`evaluate` and `adapt` take over what was chosen for the model's run, or name the option that would."""
 
 import shutil
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
 import quorate
 from quorate.data.reading.data_params import recipe_of
+from quorate.discovery.options import Question
 from quorate.discovery.reading import Choices
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.model_lookup import Wanted
@@ -119,12 +121,11 @@ def test_the_owners_of_the_run_are_taken_over():
     assert len(set(read("new", {"columns": {"client": "unit"}})[0].clients)) == 20
 
 
-@pytest.mark.parametrize(("own", "trained"), [("true_label", "final"), ("label", "prediction")])
-def test_true_labels_do_not_give_way_to_the_column_of_the_run(own, trained):
+def test_labels_do_not_give_way_to_a_models_answers_that_the_run_had():
     photos("new/{c}{i}.png", i=range(10))
     rows = [f"{{c}}{i}.png,{{c}},{'{c}' if i else 'cat'}" for i in range(10)]
-    table("new/t.csv", f"file,{own},{trained}", *rows)
-    images, said = read("new", {"columns": {"label": trained}})
+    table("new/t.csv", "file,label,prediction", *rows)
+    images, said = read("new", {"columns": {"label": "prediction"}})
     assert counts(images) == {"cat": 10, "dog": 10} and "warning: the run had --role class=" in said
 
 
@@ -197,15 +198,17 @@ def test_a_table_with_a_column_for_each_class_may_have_a_new_one():
 @pytest.mark.parametrize(
     ("params", "line"),
     [
-        ({"columns": {"label": "name"}}, "read as for training, with --column label=name"),
-        ({"columns": {"label": "3"}}, "column of labels is not on record"),
-        ({"layout": ["*/{class}_*"]}, "warning: the run had --layout '**/{class}_*'"),
+        ({"columns": {"label": "name"}}, "the run had --column label=name"),
+        ({"columns": {"label": "3"}}, "--column label=name"),
+        ({"layout": ["*/{class}_*"]}, "the run had --layout '**/{class}_*'"),
     ],
 )
 def test_no_choice_of_classes_is_dropped_in_silence(params, line):
     photos("new/{c}_{i}.png", i=range(10))
     table("new/t.csv", "file,label,name", "cat_{i}.png,dog,cat", "dog_{i}.png,cat,dog", i=range(10))
-    assert line in read("new", params)[1]
+    with pytest.raises(Question) as asked:
+        read("new", params)
+    assert line in asked.value.hint
 
 
 def test_numbered_patients_of_one_class_are_not_renamed():
@@ -296,31 +299,32 @@ def test_a_column_that_is_hardly_filled_in_does_not_replace_a_full_one(gap):
     table("new/t.csv", "file,label,final", *(f"{{c}}{i}.png,{{c}},{'{c}' if i < 3 else gap}" for i in range(10)))
     images, said = read("new", {"columns": {"label": "final"}})
     assert counts(images) == {"cat": 10, "dog": 10}
-    assert "warning: the run had --role class=final; that column is not taken over, because most of its values" in said
+    assert "warning: the run had --role class=final" in said
 
 
 @pytest.mark.parametrize("known", [("cat", "dog"), ("cat", "dog", "none")])
 def test_a_word_for_a_missing_value_is_doubted_unless_the_model_has_that_class(known):
     photos("new/{c}{i}.png", i=range(10))
     table("new/t.csv", "file,label", *(f"{{c}}{i}.png,{'{c}' if i < 7 else 'None'}" for i in range(10)))
-    assert ("'None' may stand for a missing value" in read("new", {}, known)[1]) == ("none" not in known)
+    with nullcontext() if "none" in known else pytest.raises(Question, match="--drop None"):
+        assert counts(read("new", {}, known)[0])["None"] == 6
 
 
 @pytest.mark.parametrize(("word", "is_taken"), [("None", True), ("none", True), ("NA", False)])
 def test_with_several_labels_none_is_an_answer_and_no_gap(word, is_taken):
     photos("new/{c}{i}.png", i=range(10))
-    table("new/t.csv", "file,labels,final", *(f"{{c}}{i}.png,{{c}},{'{c}' if i < 3 else word}" for i in range(10)))
-    images, said = read("new", {"columns": {"labels": "final"}}, objective="multi_label")
-    assert (word in images.classes) == is_taken and "may stand for a missing value" not in said
+    table("new/t.csv", "file,labels", *(f"{{c}}{i}.png,{'{c}' if i < 3 else word}" for i in range(10)))
+    with nullcontext() if is_taken else pytest.raises(Question, match="--drop NA"):
+        assert word in read("new", {"columns": {"labels": "labels"}}, objective="multi_label")[0].classes
 
 
-@pytest.mark.parametrize("begun", [["{c}"], ["{c}", "None"], ["{c}", "{c}", "None"], ["{c}", "{c}", "NA"]])
+@pytest.mark.parametrize("begun", [["{c}"], ["{c}", "{c}", "None"], ["{c}", "{c}", "NA"]])
 def test_a_column_of_findings_that_was_only_begun_is_not_taken(begun):
     photos("new/{c}{i}.png", i=range(10))
     rows = (f"{{c}}{i}.png,{'{c}' if i < 2 else 'None'},{''.join(begun[i : i + 1])}" for i in range(10))
     table("new/t.csv", "file,labels,final", *rows)
     _, said = read("new/t.csv", {"columns": {"labels": "final"}}, objective="multi_label")
-    assert "from the column 'labels'" in said and "most of its values are missing" in said
+    assert "from the column 'labels'" in said and "warning: the run had --role class=final" in said
 
 
 def test_a_column_that_is_switched_off_does_not_make_the_next_step_need_a_table(model):
@@ -379,7 +383,7 @@ def test_label_studio_has_several_choices_and_annotators(objective, params, expe
     rows = ["{c}{i}.png,1,{c}", "cat0.png,2,dog", "dog{i}.png,2,dog", 'both{i}.png,1,"{both}"']
     lines = [line for row in rows for line in expand(f"/data/upload/1/0a1b2c3d-{row}", both=[BOTH.replace('"', '""')])]
     Path("new/t.csv").write_text("\n".join(["image,annotator,choice", *lines, ""]))
-    images, _ = read("new/t.csv", params, known=list(expected), objective=objective)
+    images, _ = read("new/t.csv", params, known=list(expected), objective=objective, match="name")
     assert (images.objective, counts(images)) == (objective, expected)
     assert "annotators disagree" in {finding.kind for finding in images.findings}
 

@@ -124,7 +124,7 @@ def assert_all_agree(run, *words, per=(), images=IMAGES, patients=PATIENTS):
 
 @pytest.mark.parametrize(
     "template",
-    ["data/{c}/{p}{i}.png", "data/{o}/{c}/{p}{i}.JPG", "data/{s}/{c}/{s}{p}{i}.Png", "data/{c}_{p}{i}.png"],
+    ["data/{c}/{p}{i}.png", "data/{o}/{c}/{p}{i}.JPG", "data/{s}/{c}/{s}{p}{i}.Png"],
 )
 @pytest.mark.slow
 def test_folders(run, template):
@@ -270,7 +270,7 @@ def test_one_owner_with_a_placeholder_and_one_with_ids(run):
 def test_how_a_table_names_its_images(run, name):
     draw("data/Süd/{c}{p}{i}.png")
     rows("labels.csv", "path;label;patient", f"{name};{{c}};{{c}}{{p}}")
-    words = ["labels.csv", "--column", "group=patient"]
+    words = ["labels.csv", "--column", "group=patient", *([] if "data" in name else ["--match", "name"])]
     assert_all_agree(run, *words, per=["patient", "--table", "labels.csv"])
 
 

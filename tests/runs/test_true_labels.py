@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from contextlib import nullcontext
 from itertools import dropwhile
 from pathlib import Path
 
@@ -71,7 +72,7 @@ def refusals(model, source):
     ("header", "truth"),
     [
         ("image,class,probability,truth", "truth"),
-        ("file,predicted_label,score,true_label", "true_label"),
+        ("file,predicted_label,score,actual", "actual"),
         ("path,label,score,ground_truth", "ground_truth"),
     ],
 )
@@ -99,24 +100,26 @@ def test_the_table_of_predict_does_not_replace_class_folders(models, images):
     )
 
 
-def test_a_table_that_contradicts_the_folders_is_used_with_a_warning(models, images):
+def test_a_table_that_contradicts_the_folders_is_asked_about(models, images):
     rows = [(path.relative_to("new"), OTHER[name] if i < 3 else name) for i, (path, name) in enumerate(images.items())]
     write("new/labels.csv", "path,label", rows)
-    notes = about_the_labels(quorate.evaluate(models[0], "new"))
+    with pytest.raises(DataError, match=r"labels\.csv and the folders disagree on 3 images.*layout="):
+        quorate.evaluate(models[0], "new")
+    notes = about_the_labels(quorate.evaluate(models[0], "new", columns={"label": "label"}))
     assert notes[0].startswith("classes from the column 'label' of new/labels.csv")
-    assert any(re.match("warning: .* the folders differs for 3 images; .*add layout=", note) for note in notes)
     write("new/old.csv", "path,label", [(path, OTHER[name]) for path, name in rows])
-    said = " ".join(quorate.evaluate(models[0], "new").notes)
-    assert re.search(r"old\.csv differs for \d+ images; if that is the true one, name that table", said)
+    with pytest.raises(DataError, match=r"labels\.csv and old\.csv disagree.*exclude="):
+        quorate.evaluate(models[0], "new", columns={"label": "label"})
 
 
 @pytest.mark.parametrize("header", ["path,label,pathologist", "path,true_label,actual"])
-def test_a_second_column_of_classes_is_named_in_a_warning(models, images, header):
+def test_a_second_column_of_classes_is_asked_about(models, images, header):
     answers = zip(images, models[0].predict(list(images)), strict=True)
     table = write("two.csv", header, [(path, name, OTHER[name]) for path, name in answers])
-    found = quorate.evaluate(models[0], table)
-    assert found.accuracy == 1
-    assert any(re.match(f"warning: another column .*{header.split(',')[2]}", note) for note in found.notes)
+    _, first, second = header.split(",")
+    with pytest.raises(DataError, match=f"'{first}' and '{second}'"):
+        quorate.evaluate(models[0], table)
+    assert [quorate.evaluate(models[0], table, columns={"label": own}).accuracy for own in (first, second)] == [1, 0]
 
 
 def test_columns_that_cannot_be_the_truth_need_no_question(models, images):
@@ -192,11 +195,11 @@ def test_owners_ids_and_months_are_never_pooled_and_the_output_ends_with_the_res
     assert sorted(shlex.split(printed.splitlines()[-1])) == sorted(["quorate", "adapt", *words, "--to", "adapted"])
 
 
-def test_a_true_column_with_codes_is_warned_of_if_it_disagrees(models, images):
+def test_a_true_column_with_codes_is_asked_about_if_it_disagrees(models, images):
     for wrong in (0, 3):
         rows = [(path, name, (OTHER[name] if i < wrong else name)[0]) for i, (path, name) in enumerate(images.items())]
-        notes = quorate.evaluate(models[0], write("t.csv", "path,label,truth", rows)).notes
-        assert ("add columns={'label': 'truth'}" in " ".join(notes)) == bool(wrong)
+        with pytest.raises(DataError, match="'truth'") if wrong else nullcontext():
+            quorate.evaluate(models[0], write("t.csv", "path,label,truth", rows))
 
 
 def test_no_finding_counts_like_an_empty_cell(models, images):

@@ -21,7 +21,7 @@ from quorate.data.findings import Finding
 from quorate.data.images import Images
 from quorate.data.splitting.owners import Owners, owners_of, read_images
 from quorate.discovery.decision import DoubtfulReading
-from quorate.discovery.options import Question
+from quorate.discovery.options import Option, Question
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.schemas.experiment import Experiment
 
@@ -125,6 +125,16 @@ def run_init(*words: str) -> str:
 
 
 def found(*words: str) -> Found:
+    """What `init` finds for a user who lets names count when it asks. `test_row_images.py` checks that it asks."""
+    try:
+        return found_unasked(*words)
+    except Question as question:
+        if question.answers[0][0] != Option(match="name"):
+            raise
+    return found_unasked(*words, "--match", "name")
+
+
+def found_unasked(*words: str) -> Found:
     with patch.object(confirmation_page, "write_confirmation", wraps=confirmation_page.write_confirmation) as spy:
         said = run_init(*words, "--to", "e.yaml", "--force", "--fields")
     experiment = plan(read_experiment(Path("e.yaml"))).experiment
@@ -140,6 +150,13 @@ def answers(doubt: str | None = None, source: str = "data") -> list[Found]:
     doubts = asked.value.decision.trial.doubts if isinstance(asked.value, DoubtfulReading) else []
     assert next((own.kind for own in doubts if own.is_grave), None) == doubt
     return [found(source, *shlex.split(str(option))) for option, _ in asked.value.answers]
+
+
+def answered(*words: str, answer: int = 0) -> Found:
+    """What `init` finds with one of the options that its question names."""
+    with pytest.raises(Question) as asked:
+        found(*words)
+    return found(*words, *shlex.split(str(asked.value.answers[answer][0])))
 
 
 def roles_shown(said: str) -> dict[str, str]:

@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from quorate.data.splitting.owners import read_images
-from quorate.discovery.propose import huggingface
 from quorate.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
@@ -86,7 +85,7 @@ def test_cocos_files_give_the_split() -> None:
     result = found("data")
     assert captions(result) == TWO and result.paths("not in the table") == ["val2017/7.png"]
     assert sorted(path.name for path in result.files("test")) == NAMES[1::2]
-    assert "class" not in run_init("data", "--backbone", "tiny")
+    assert "class" not in run_init("data", "--backbone", "tiny", "--match", "name")
 
 
 def test_karpathys_split_wins_over_the_folders() -> None:
@@ -132,8 +131,7 @@ def test_karpathys_split_wins_over_the_folders() -> None:
         "metadata",
     ],
 )
-def test_captions_in_a_table_are_read(file: str, header: str, row: str, expected: dict, monkeypatch) -> None:
-    monkeypatch.setattr(huggingface, "find_spec", lambda _: None)
+def test_captions_in_a_table_are_read(file: str, header: str, row: str, expected: dict) -> None:
     draw("images")
     write(file, rows(header, row))
     assert captions(found("data")) == expected
@@ -176,7 +174,7 @@ def test_the_original_captions_win_and_the_other_file_is_named() -> None:
     draw("images")
     write("Flickr8k.token.txt", rows("", "{0}#0\t{1}"))
     write("Flickr8k.lemma.token.txt", rows("", "{0}#0\t{2}"))
-    assert captions(found("data")) == ONE and "lemma" in run_init("data", "--backbone", "tiny")
+    assert captions(found("data")) == ONE and "lemma" in run_init("data", "--backbone", "tiny", "--match", "name")
 
 
 def test_a_site_reads_an_edited_caption() -> None:
@@ -246,6 +244,7 @@ def test_a_stored_join_still_reads_the_plain_records() -> None:
     draw("images")
     write("d.json", karpathy())
     params = {"root": "data", "roles": {"class": "d.json:split"}, "tables": {"d.json": {"key": "filename"}}}
+    params["match"] = "name"
     assert "restval" in read_images(Data(name="folder", params=params), Path("cache")).classes
 
 
@@ -310,8 +309,7 @@ def test_json_that_ends_before_its_first_caption_is_named(name: str, length: int
 
 
 @pytest.mark.parametrize("name", ["notes.json", "train.json", "captions.json", "metadata.jsonl"])
-def test_broken_json_leaves_class_folders_readable(name: str, monkeypatch) -> None:
-    monkeypatch.setattr(huggingface, "find_spec", lambda _: None)
+def test_broken_json_leaves_class_folders_readable(name: str) -> None:
     draw("cat", "dog")
     write(name, '{"images": [')
     assert found("data").images.classes == ("cat", "dog")

@@ -15,7 +15,7 @@ from quorate.data.image_copies import with_copies
 from quorate.data.splitting.owners import owners_of
 from quorate.discovery.check.doubts import _is_misspelt
 from quorate.schemas.errors import DataError
-from tests.support.layouts import answers, found, photos, table, texts
+from tests.support.layouts import answered, answers, found, photos, table, texts
 from tests.support.scans import scans
 
 TOY = "tests.support.toys:ToyBackbone"
@@ -53,7 +53,15 @@ def test_one_class_in_two_folders_is_a_question_also_among_many_classes() -> Non
 def test_classes_at_uneven_depths_of_a_split_are_all_read() -> None:
     kinds = ("fruit/apple/gala", "fruit/apple/fuji", "fruit/pear/anjou", "fruit/banana", "greens/leek")
     photos("data/{k}/{c}/{i}.png", k=("train", "test"), c=(*kinds, "greens/onion/red", "greens/onion/white"))
-    assert found("data").images.classes == ("anjou", "banana", "fuji", "gala", "leek", "red", "white")
+    assert found("data", "--role", "class=folder-1").images.classes == (
+        "anjou",
+        "banana",
+        "fuji",
+        "gala",
+        "leek",
+        "red",
+        "white",
+    )
 
 
 def test_images_beside_test_are_no_classes_if_a_table_has_some() -> None:
@@ -72,7 +80,7 @@ def test_a_table_may_repeat_an_image_and_spell_labels_in_another_case(again: str
     paths = photos("data/images/{i}.png", i=range(20))
     rows = [f"{path.name},{PETS[i % 2]}\n" for i, path in enumerate(paths)]
     Path("data/a.csv").write_text("".join(["image,label\n", *rows, f"{paths[0].name},{again}\n"]), encoding="utf-8")
-    images = found("data").images
+    images = (found if again in PETS else answered)("data").images
     assert (len(images), images.classes, images.objective) == (20, PETS, objective)
 
 
@@ -102,11 +110,11 @@ def test_folds_that_overlap_are_no_patients() -> None:
     assert tested and trained.isdisjoint(tested)
 
 
-def test_of_two_owners_with_the_same_files_one_is_read() -> None:
+def test_of_two_owners_with_the_same_files_one_is_offered() -> None:
     photos("data/by_hospital/{s}/{c}/{s}{i}.png")
     shutil.copytree("data/by_hospital", "data/randomly")
-    result = found("data")
-    assert len(result.images) == 20 and "one owner" in result.kinds and not result.warnings
+    result = answers("copies")[0]
+    assert len(result.images) == 20 and not result.warnings
     assert result.paths("excluded folders") == ["randomly"]
 
 
@@ -146,7 +154,7 @@ def test_owners_that_give_the_class_away_are_a_question_and_a_warning_of_check()
 def test_a_picture_among_the_tools_of_a_download_is_no_owner_and_no_class() -> None:
     photos("data/scans/{c}/{i}.png", (8, 8), i=range(50))
     photos("data/tools/icons/logo.png")
-    result = found("data")
+    result = answers("stray")[0]
     assert (result.images.classes, len(result.images)) == (PETS, 100) and not result.warnings
 
 
@@ -162,7 +170,7 @@ def test_measurements_are_refused_unless_the_user_insists() -> None:
 def test_a_column_of_rare_diagnoses_gives_way(column: str) -> None:
     photos("data/{c}{p}{i}.png", i=range(2))
     table("data/clinical.csv", f"file,Diagnosis,{column}", "{c}{p}{i}.png,{c} type {p},{c}", i=range(2))
-    result = found("data") if column == "Classification" else answers("rare")[0]
+    result = answered("data") if column == "Classification" else answers("rare")[0]
     assert result.images.classes == PETS
 
 
@@ -254,10 +262,12 @@ def test_a_side_table_in_an_old_encoding_still_gives_the_patients() -> None:
     assert len(set(in_utf8)) > 1 and found("data").images.groups == in_utf8
 
 
-@pytest.mark.parametrize("layout", ["{class}/{subclass}/*", "{class}/{class}/*"])
-def test_a_class_may_span_two_levels(layout: str) -> None:
+def test_a_class_may_span_two_levels() -> None:
     photos("data/{c}/{i}.png", c=["apple/healthy", "apple/apple scab", "tomato/healthy"])
-    assert found("data", "--layout", layout).images.classes == ("apple healthy", "apple scab", "tomato healthy")
+    classes = found("data", "--layout", "{class}/{subclass}/*").images.classes
+    assert classes == ("apple healthy", "apple scab", "tomato healthy")
+    with pytest.raises(DataError, match=r"\{class\}/\{subclass\}"):
+        found("data", "--layout", "{class}/{class}/*")
 
 
 @pytest.mark.parametrize("folder", ["unlabeled", "train/Unlabelled"])
@@ -270,7 +280,7 @@ def test_a_folder_without_labels_is_counted_and_left_out(folder: str) -> None:
 
 def test_unlabeled_may_be_one_of_two_classes() -> None:
     photos("data/{c}/{i}.png", c=["labeled", "unlabeled"])
-    assert found("data").warnings == {"unlabelled class"}
+    assert answered("data", answer=1).images.classes == ("labeled", "unlabeled")
 
 
 def test_rows_without_a_label_are_counted_and_left_out() -> None:

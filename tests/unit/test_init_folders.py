@@ -12,7 +12,7 @@ import quorate
 from quorate.data.splitting.owners import read_owners
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.execution.site import read_site
-from tests.support.layouts import expand, found, masks, photos, roles_shown, run_init, table, texts
+from tests.support.layouts import answered, expand, found, masks, photos, roles_shown, run_init, table, texts
 
 PETS = ("cat", "dog")
 TOY = "tests.support.toys:ToyBackbone"
@@ -44,10 +44,6 @@ def _here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         ("P{p:03}/{c}/{i}.png", "{group}/{class}/*", 0, 6),
         ("{o}/{c}/{o[0]}{c[0]}{p}/{i}.png", "{owner}/{class}/{group}/*", 2, 24),
         ("{c}/case{p}/series{i}/1.png", "{class}/{group}/*/*", 0, 6),
-        ("IMAGES/{c}_{i}.jpg", "IMAGES/{class}_*", 0, 0),
-        ("{c}.{i}.jpg", "{class}.*.*", 0, 0),
-        ("{c}1{i}.jpg", "{class}{number}.*", 0, 0),
-        ("site_{o}/{c} ({i}).jpg", "{owner}/{class} *", 2, 0),
         ("a {{b}} *c/v2/{c}/{i}.png", "a *b* *c/v2/{class}/*", 0, 0),
     ],
 )
@@ -66,6 +62,12 @@ def test_the_layout_is_found(template: str, layout: str | None, owners: int, gro
     assert f"2 classes: cat ({len(expected) // 2}), dog ({len(expected) // 2})" in result.said
     if "{s}" in template:
         assert {path for path in expected if "test" in str(path.relative_to(Path.cwd()))} == set(result.files("test"))
+
+
+@pytest.mark.parametrize("template", ["IMAGES/{c}_{i}.jpg", "{c}.{i}.jpg", "{c}1{i}.jpg", "site_{o}/{c} ({i}).jpg"])
+def test_classes_in_the_names_of_files_are_offered(template: str) -> None:
+    expected = {path.absolute(): pet for pet in PETS for path in photos(f"data/{template}", c=[pet])}
+    assert answered("data").labels() == expected
 
 
 @pytest.mark.parametrize("template", ["{c}/patient_{p}/{i}.png", "P{p:03}/{c}/{i}.png"])
@@ -134,10 +136,11 @@ def test_a_flat_test_folder_without_labels_is_left_out_although_it_is_larger() -
     assert set(result.paths("outside the layout")) == set(expand("test/{i}.jpg", i=range(30)))
 
 
-def test_test_images_without_a_label_are_warned_of_and_can_be_excluded() -> None:
+def test_test_images_without_a_label_are_asked_about_and_can_be_excluded() -> None:
     photos("data/train/{c}/{i}.jpg")
     photos("data/test/unknown/{i}.jpg")
-    assert "never trained" in found("data").warnings
+    assert answered("data").images.classes == PETS
+    assert "never trained" in answered("data", answer=1).warnings
     assert found("data", "--exclude", "test").images.classes == PETS
 
 
@@ -312,7 +315,7 @@ def test_folders_with_the_same_files_are_named_and_one_option_leaves_a_set_out()
         copy.write_bytes(path.read_bytes())
     photos("data/tool/source/images/{i}.png", i=range(2))
     assert "all and parted" in found("data", "--layout", "sets/**/{class}/*").finding("copies").text
-    result = found("data", "--exclude", "parted")
+    result = answered("data", "--exclude", "parted")
     assert result.images.classes == PETS and len(result.images) == 240
 
 
@@ -326,11 +329,11 @@ def test_a_table_is_not_offered_for_the_classes_if_it_agrees_or_has_another_role
     assert "other classes" not in found("data", "--role", "group=donor").kinds
 
 
-def test_spellings_that_differ_in_separators_are_one_class_or_are_named() -> None:
+def test_spellings_that_differ_in_separators_are_merged_only_on_request() -> None:
     photos("data/berlin/{c}/{i}.png", c=["oak tree", "fir"], i=range(6))
     photos("data/paris/{c}/{i}.png", c=["oak_tree", "fir"])
-    result = found("data")
-    assert result.images.classes == ("fir", "oak tree") and "renamed" in result.kinds
+    assert answered("data").images.classes == ("fir", "oak tree")
+    assert answered("data", answer=1).images.classes == ("fir", "oak tree", "oak_tree")
     by_hand = quorate.check({"data": {"params": {"root": "data"}}, "model": TOY, "method": "fedavg"})
     assert any("'oak tree' and 'oak_tree' count as different classes" in text for text in by_hand.warnings)
 
@@ -476,7 +479,7 @@ def test_real_images_with_the_extension_of_the_masks_are_kept() -> None:
 def test_classes_at_uneven_depths_get_readings_that_lose_nothing() -> None:
     photos("data/ok/{i}.png", i=range(20))
     photos("data/defect/{c}/{i}.png", c=["crack", "dent"])
-    result, coarse = found("data"), found("data", "--role", "class=folder1")
+    result, coarse = answered("data", answer=1), answered("data")
     assert (result.images.classes, len(result.images)) == (("crack", "dent", "ok"), 30)
     assert (coarse.images.classes, len(coarse.images)) == (("defect", "ok"), 30)
     assert roles_shown(result.said) == {"folder-1": "class"}

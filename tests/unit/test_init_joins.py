@@ -12,7 +12,7 @@ from quorate.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.use.labelled.source import read_labelled
 from quorate.use.scoring.columns import _texts
-from tests.support.layouts import Found, answers, expand, found, photos, table, texts
+from tests.support.layouts import Found, answered, answers, expand, found, photos, table, texts
 
 PETS = ("cat", "dog")
 TRUTH = {f"x{n}.png": PETS[n % 3 == 0] for n in range(12)}
@@ -350,10 +350,10 @@ def test_a_large_file_is_joined_only_if_it_is_named() -> None:
     assert _labels(_with("--role class=l.json:value")) == TRUTH
 
 
-def test_test_images_with_their_classes_in_their_names_are_offered_and_have_their_own_fields() -> None:
+def test_test_images_with_their_classes_in_their_names_have_their_own_fields() -> None:
     photos("data/train/{c}/{p}_{i}.png", i=range(3))
     photos("data/test/{c}_{p}_{i}.png", p=[6, 7], i=range(3))
-    words = found("data").following("unread part").words
+    words = ("data", "--role", "class=train/folder2", "--role", "class=test/name:1", "--role", "split=folder1")
     result = found(*words, "--role", "group=train/name:1", "--role", "group=test/name:2")
     assert (result.images.class_counts().tolist(), set(result.images.groups)) == ([24, 24], set("1234567"))
     assert f"val ({len(result.files('val'))}), test (12)" in result.said
@@ -390,8 +390,9 @@ def test_one_short_line_does_not_join_the_columns_of_a_list() -> None:
 def test_class_folders_that_a_table_corrects_are_no_owners() -> None:
     photos("data/{c}/{c}{i}.png")
     table("data/l.csv", "file,label", "{c}{i}.png,{c}", "{c}4.png,dog", i=range(4))
-    result = found("data")
+    result = answered("data")
     assert (result.images.class_counts().tolist(), result.images.clients) == ([4, 6], ())
+    assert answered("data", answer=1).images.class_counts().tolist() == [5, 5]
 
 
 def test_classes_in_another_folder_than_the_preselected_one_keep_their_split() -> None:
@@ -415,10 +416,10 @@ def test_a_download_with_only_a_folder_test_is_split_as_usual() -> None:
     assert (len(result.images), result.images.parts, result.experiment.data.hold_out) == (60, (), ())
 
 
-def test_naming_the_preselected_classes_brings_no_stray_pictures_back() -> None:
+def test_stray_pictures_are_excluded_without_the_class_of_their_name() -> None:
     photos("data/set/{c}/{p}{i}.png", (8, 8), i=range(9))
     photos("data/cat/logo/a.png")  # the class of that name stays
-    assert _with("--role class=folder2").images.classes == found("data").images.classes == PETS
+    assert answered("data").images.classes == PETS
 
 
 @pytest.mark.parametrize("file", ["1/held.txt", "fold_1.txt", "test_1.txt"])

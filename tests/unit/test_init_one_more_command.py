@@ -17,7 +17,7 @@ from quorate.data.reading.image_index import ImageIndex
 from quorate.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.use.labelled.source import read_labelled
-from tests.support.layouts import Found, answers, found, photos, table, texts
+from tests.support.layouts import Found, answered, answers, found, photos, table, texts
 
 
 @pytest.fixture(autouse=True)
@@ -150,10 +150,11 @@ def test_copies_across_the_split_and_in_two_classes_are_counted(monkeypatch: pyt
     assert "at least 1 " in _with().finding("tested copies").text
 
 
-def test_a_second_copy_stays_out_when_the_classes_are_chosen() -> None:
+def test_a_second_copy_is_asked_about_or_named() -> None:
     photos("data/first/{c}/{i}.png", i=range(10))
     shutil.copytree("data/first", "data/second")
-    assert len(_with().images) == len(_with("--role class=folder2").images) == 20
+    assert len(answered("data").images) == 20
+    assert "copies" in _with("--role class=folder2").warnings
     assert len(_with("--role class=folder2 --role owner=folder1").images) == 40
     shutil.move("data/second/cat/0.png", "data/second/dog/moved.png")
     assert len(_with("--role class=folder2").images) == 40
@@ -174,7 +175,7 @@ def test_parts_with_longer_names_are_no_classes() -> None:
 
 def test_a_pattern_spares_the_new_names_and_missing_values() -> None:
     photos("data/{c}/{i}.png", c=("a_bad", "a_ok", "Defect", "NA"))
-    result = _with("--rename *_bad=defect --rename *=good")
+    result = _with("--rename *_bad=defect --rename *=good --keep NA")
     assert _counts(result) == {"defect": 10, "good": 5, "NA": 5}
     assert "renamed to defect: Defect, a_bad\nrenamed to good: a_ok\n" in result.said
 
@@ -185,7 +186,7 @@ def test_a_table_that_fits_two_folders_says_so_before_it_is_chosen() -> None:
     texts("data/t.csv", "file,kind\n" + "".join(f"x{i}.png,{'ab'[i % 2]}\n" for i in range(12)))
     result = _with()
     assert "--role class=kind" in result.finding("other classes").option
-    assert "--layout 'large/*' or --layout 'small/*'" in result.said
+    assert "--layout 'large/*' --match name or --layout 'small/*' --match name" in result.said
     assert _counts(_with("--role class=kind --layout large/*")) == {"a": 6, "b": 6}
 
 

@@ -175,7 +175,7 @@ def test_groups_that_tie_nothing_are_named_and_two_columns_can_give_groups() -> 
 def test_a_site_has_clients_only_if_the_user_names_them() -> None:
     photos("data/site_{o}/{c}_{i}.png")
     run_init("data", "--site", "--role", "class=name:1")
-    assert "{domain}" in Path("site.yaml").read_text()
+    assert not read_images(read_site(Path("site.yaml")).data, Path("cache")).clients
     run_init("data", "--site", "--force", "--role", "class=name:1", "--role", "owner=folder1")
     assert set(read_images(read_site(Path("site.yaml")).data, Path("cache")).clients) == {"site_berlin", "site_paris"}
 

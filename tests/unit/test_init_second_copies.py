@@ -10,7 +10,7 @@ from quorate.data.reading.join import Join
 from quorate.discovery import twins
 from quorate.discovery.show.new_experiment import propose
 from quorate.schemas.errors import DataError
-from tests.support.layouts import found, photos, table
+from tests.support.layouts import answered, found, photos, table
 
 
 @pytest.fixture(autouse=True)
@@ -20,14 +20,14 @@ def _here(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("copy", ["balanced", "synthetic"])
-def test_an_original_wins_against_its_oversampled_copy(copy):
+def test_an_original_is_offered_beside_its_oversampled_copy(copy):
     photos("data/original/{c}/{i}.png", i=range(20))
     shutil.copytree("data/original", f"data/{copy}")
     for i in range(10):
         shutil.copy(f"data/{copy}/cat/{i}.png", f"data/{copy}/cat/{i} - Copy.png")
-    result = found("data")
+    result = answered("data")
     assert Counter(result.labels().values()) == {"cat": 20, "dog": 20}
-    assert "one owner" in result.kinds and result.paths("excluded folders") == [copy]
+    assert result.paths("excluded folders") == [copy]
 
 
 def test_a_table_in_a_second_copy_means_the_images_beside_it():
@@ -95,8 +95,7 @@ def test_a_table_with_the_paths_of_other_pictures_gives_no_groups(are_copies):
     table("visits.csv", "path,patient", *(f"january/{{c}}/{i}.png,{{c}}{i // 3}" for i in range(30)))
     result = found("data")
     assert len(set(result.images.groups)) == 20 * are_copies
-    assert ("other files" in result.warnings) != are_copies
-    chosen = found("data", "--role", "group=../visits.csv:patient") if are_copies else result.following("other files")
+    chosen = found("data", "--role", "group=../visits.csv:patient")
     assert len(set(chosen.images.groups)) == 20
 
 

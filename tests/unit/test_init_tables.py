@@ -188,7 +188,7 @@ def test_a_table_in_an_old_encoding_is_named_and_then_read() -> None:
 def test_all_mistakes_of_a_table_are_listed() -> None:
     _pets()
     table("data/labels.csv", "id,label", "s0{i},cat", ",dog", "s11,#REF!", "s12,dog", "s00,dog,7")
-    done = CliRunner().invoke(init, ["data", "--column", "label=label"])
+    done = CliRunner().invoke(init, ["data", "--column", "label=label", "--match", "name"])
     assert "row 7: no path" in done.stderr and "row 8: no label: #REF!" in done.stderr
     assert "row 10: 3 cells for 2 columns" in str(done.exception) and not done.exception.others
 
@@ -208,7 +208,8 @@ def test_the_forms_of_hugging_face(form: str) -> None:
         packed = packed.cast_column("img", datasets.Image())
         packed.to_parquet("packed/train.parquet") if form == "parquet" else packed.save_to_disk("packed")
     result = found("data" if form in ("csv", "jsonl") else "packed")
-    assert result.experiment.data.name == "huggingface" and result.images.class_counts().tolist() == [5, 5]
+    assert result.experiment.data.name == ("csv" if form in ("csv", "jsonl") else "huggingface")
+    assert result.images.class_counts().tolist() == [5, 5]
 
 
 @pytest.mark.parametrize("source", ["data", "data/train.csv"])
@@ -227,7 +228,7 @@ def test_ids_that_fit_two_folders_equally_are_a_question_unless_the_files_are_th
     shutil.copytree("data/jpg1", "data/jpg2")
     assert found("data").labels() == expected
     _pets("data/jpg2/s{n}{i}.jpg")
-    with pytest.raises(DataError, match=r"jpg2/s00.jpg \(--layout 'jpg1/\*' or --layout 'jpg2/\*'"):
+    with pytest.raises(DataError, match=r"jpg2/s00.jpg \(--layout 'jpg1/\*' --match name or --layout 'jpg2/\*'"):
         found("data")
     assert found("data", "--layout", "jpg1/*").labels() == expected
 
@@ -258,18 +259,19 @@ def test_the_patient_is_the_group_and_not_a_body_part() -> None:
     assert result.paths("other lists") == ["test_list.txt", "train_val_list.txt"]
 
 
-@pytest.mark.parametrize(
-    ("header", "rows", "kind"),
-    [
-        ("file,category", ["{c}/{i}.jpg,kind{i}"], "other classes"),
-        ("file,label,split", ["{c}/{i}.jpg,{c},train", "cat/0.jpg,cat,train,7"], "broken table"),
-    ],
-)
-def test_class_folders_beat_a_doubtful_or_broken_table(header: str, rows: list[str], kind: str) -> None:
+def test_class_folders_beat_a_table_whose_titles_name_no_labels() -> None:
     photos("data/{c}/{i}.jpg")
-    table("data/meta.csv", header, *rows)
+    table("data/meta.csv", "file,kind", "{c}/{i}.jpg,kind{i}")
     result = found("data")
-    assert (result.experiment.data.name, result.images.classes) == ("folder", PETS) and kind in result.warnings
+    assert (result.experiment.data.name, result.images.classes) == ("folder", PETS)
+    assert "other classes" in result.warnings
+
+
+def test_a_broken_table_does_not_give_way_to_the_folders() -> None:
+    photos("data/{c}/{i}.jpg")
+    table("data/meta.csv", "file,label,split", "{c}/{i}.jpg,{c},train", "cat/0.jpg,cat,train,7")
+    with pytest.raises(DataError, match="row 12: 4 cells"):
+        found("data")
 
 
 @pytest.mark.parametrize("missing", [1, 60, 3000])

@@ -148,9 +148,13 @@ def test_check_suggests_a_column_of_patients_and_a_column_called_group_is_not_us
     ("text", "params", "says"),
     [
         ("path,label\n0,cat\n1,dog\n", {}, "row 2: there is no .*set data.params.root"),
-        ("path,label\n0,cat\n", {"root": "."}, r"row 2: '0' may mean a/0.png or b/0.png \(leave the wrong ones out"),
+        (
+            "path,label\n0,cat\n",
+            {"root": ".", "match": "name"},
+            r"row 2: '0' may mean a/0.png or b/0.png \(leave the wrong ones out",
+        ),
         ("path,label\nb/1.png,cat\n", {"root": "."}, "row 2: cannot read b/1.png: No such file"),
-        ("path,label\n1,cat\n01.0,dog\n", {"root": "."}, "row 3: a/1.png is listed twice"),
+        ("path,label\n1,cat\n01.0,dog\n", {"root": ".", "match": "name"}, "row 3: a/1.png is listed twice"),
         ("path,label\ns3://scans/1.png,cat\n", {}, "row 2: s3://scans/1.png is a URL"),
         ("path,cat,dog\na/0.png,1,0\n", {}, r"set `label_columns: \[cat, dog\]`, and `one_hot: true`"),
         ("path,a,b\na/0.png,1,1\n", {"label_columns": ["a", "b"], "one_hot": True}, "row 2: 2 of the label_columns"),

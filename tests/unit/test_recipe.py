@@ -14,7 +14,6 @@ from quorate.data.reading.rows import ImageRow, ImageRows
 from quorate.data.splitting.owners import owners_of
 from quorate.data.splitting.split_records import as_recorded, first_record, next_record
 from quorate.discovery.decision import decide
-from quorate.discovery.options import Question
 from quorate.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
@@ -39,7 +38,7 @@ def _write(header, rows, name="data/t.csv"):
 
 def _init(**choices):
     """The images that `init` reads, and its warnings by kind."""
-    trial = decide(Path("data").absolute(), Choices(**choices), Path("cache")).trial
+    trial = decide(Path("data").absolute(), Choices(match="name", **choices), Path("cache")).trial
     assert data_of(recipe_of(trial.data)).params == trial.data.params
     findings = (*trial.images.findings, *trial.reading.findings)
     return trial.images, {own.kind: own.text for own in findings if own.level == "warning"}
@@ -88,7 +87,9 @@ def test_the_patients_are_the_same_in_the_main_table_and_in_a_side_table(kind):
     _patients(**TABLES[kind])
     main, _ = _init()
     tables = {"t.csv": {"key": "path", "any_extension": True}}
-    side = read_data("folder", root="data", roles={"class": "t.csv:label", "group": "t.csv:patient"}, tables=tables)
+    side = read_data(
+        "folder", root="data", match="name", roles={"class": "t.csv:label", "group": "t.csv:patient"}, tables=tables
+    )
     old = read_data("folder", root="data", groups={"table": "t.csv", "image": "path", "column": "patient"})
     assert len(main) == COUNT and main.paths == tuple(path.absolute() for path in side.paths)
     assert main.group_spellings == side.group_spellings
@@ -234,7 +235,7 @@ def test_several_choices_are_several_labels(other):
     file = _export((n, 1, answers[n % 3]) for n in range(COUNT))
     images, _ = _init()
     assert list(map(set, images.texts)) == [set(answers[n % 3]) for n in _numbers(images)]
-    older = read_table(file, root="data", columns={"path": "image", "label": "choice"})
+    older = read_table(file, root="data", match="name", columns={"path": "image", "label": "choice"})
     assert len(older.classes) == 3 and "lists as classes" in warning_kinds(older)
 
 
@@ -255,7 +256,7 @@ def test_the_rows_of_one_annotator_are_several_labels():
 
 def test_an_older_experiment_keeps_the_labels_of_both_annotators_with_a_warning():
     file = _export([(0, 1, ["cat"]), (0, 2, ["dog"])])
-    images = read_table(file, root="data", columns={"path": "image", "labels": "choice"})
+    images = read_table(file, root="data", match="name", columns={"path": "image", "labels": "choice"})
     assert images.texts == (PETS,) and warning_kinds(images) == {"annotators disagree"}
 
 
@@ -277,13 +278,11 @@ def test_annotators_in_a_column_with_another_title_get_a_warning():
     assert "annotators disagree" in _init()[1]
 
 
-def test_several_choices_in_json_are_offered_as_several_labels():
+def test_several_choices_in_json_are_several_labels():
     answers = ["cat", "black and white", {"choices": ["cat", "black and white"]}]
     records = [{"image": f"/data/upload/1/s{n}.png", "choice": answers[n % 3]} for n in range(COUNT)]
     Path("data/export.json").write_text(json.dumps(records))
-    with pytest.raises(Question) as asked:
-        _init()
-    images, _ = _init(roles=asked.value.answers[0][0].roles)
+    images, _ = _init()
     assert (len(images), images.classes, images.class_counts().tolist()) == (
         COUNT,
         ("black and white", "cat"),

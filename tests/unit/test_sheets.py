@@ -5,6 +5,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from quorate.data.reading.unsure import Unsure
 from quorate.infra.formats.tables import open_table
 from quorate.infra.formats.workbooks import UNSAVED, Formatting
 from quorate.schemas.errors import DataError
@@ -90,11 +91,10 @@ def test_a_cell_that_is_merged_across_columns_invents_no_owner(scans):
     assert len(images) == 47 and "row 9:" in warnings(images)["merged across"]
 
 
-def test_predict_finds_merged_patients_and_names_hidden_rows(scans):
+def test_predict_finds_merged_patients_also_in_hidden_rows(scans):
     images = [Path(row[0]) for row in ROWS]
     groups = TableGroups(sheet(with_gaps(1), merged=MERGED, hidden=[3]), "patient", "file", images, None)
     assert list(map(groups.name, images)) == [row[1] for row in ROWS]
-    assert [own.kind for own in groups.table.findings()] == ["rows hidden or filtered"]
 
 
 SHEETS = {
@@ -192,16 +192,19 @@ def test_a_binary_workbook_has_merged_cells_too():
     assert read(xlsb(Path("t.xlsb"), [["1", "a"], ["2", ""]], (0, 1, 1, 1))) == {1: "1|a", 2: "2|a"}
 
 
-def test_what_is_hidden_or_struck_is_read_with_a_warning(scans):
+def test_what_is_hidden_or_struck_is_asked_about(scans):
     rows = [[], HEADER, *map(list, ROWS)]
     rows[8][2] = rows[6][3] = Xml(STRUCK, "<v>1</v>")  # the hospital is not read
     rows[10][3] = FORMULA
     columns = '<cols><col min="3" max="4" hidden="1"/></cols>'
-    images = read_table(sheet(rows, hidden=[1, 5, 6], before=columns), **ROLES)
+    file = sheet(rows, hidden=[1, 5, 6], before=columns)
+    with pytest.raises(Unsure, match=r"row 5: .*hidden.*2 such rows.*row 9: .*struck"):
+        read_table(file, **ROLES)
+    assert len(read_table(file, drop=["hidden", "struck"], **ROLES)) == 45
+    assert len(read_table(file, keep="hidden", drop="struck", **ROLES)) == 47
+    images = read_table(file, keep=["hidden", "struck"], **ROLES)
     said = warnings(images)
-    assert len(images) == 48
-    assert "row 5:" in said["rows hidden or filtered"] and "2 rows" in said["rows hidden or filtered"]
-    assert "row 9:" in said["rows struck through"] and "row 11:" in said["unsaved formulas"]
+    assert len(images) == 48 and "row 11:" in said["unsaved formulas"]
     assert "'diagnosis'" in said["hidden column"]
 
 
@@ -259,7 +262,7 @@ def test_lost_merges_may_differ_in_height(scans, column):
 
 
 def test_ditto_marks_are_named(scans):
-    assert "row 3: 'diagnosis'" in warnings(read_table(sheet(with_gaps(2, gap='"')), **ROLES))["ditto marks"]
+    assert "row 3: 'diagnosis'" in warnings(read_table(sheet(with_gaps(2, gap='"')), keep='"', **ROLES))["ditto marks"]
 
 
 def test_init_takes_the_titles_below_a_row_of_groups(scans):

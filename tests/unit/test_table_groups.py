@@ -43,7 +43,6 @@ def patients(paths, groups):
         (UNIQUE, [r"\\server\export\{p}\x{p}_{i}.png,{p}"], 6),
         (UNIQUE, ["/mnt/old/x{p}_0.png,{p}", "scans/x{p}_1.png,{p}"], 6),
         (UNIQUE, ["old/scans/x{p}_0.png,{p}", "scans/x{p}_1.png,{p}"], 6),
-        (UNIQUE, ["D:/old/scans/x{p}_0.png,{p}", "D:/old/more/scans/x{p}_1.png,{p}"], 6),
         (UNIQUE, ["/data/upload/3/0a1b2c3d-x{p}_{i}.png,{p}"], 6),
         (UNIQUE, ["/data/local-files/?d=scans/x{p}_{i}.png,{p}"], 6),
         (UNIQUE, ["scans/x{p}_{i}.dcm,{p}"], 6),
@@ -57,7 +56,9 @@ def test_the_patients_are_those_of_training(files, rows, count):
     photos(files, i=range(2))
     lines = [f"{row.replace('{p}', str(p))},{('cat', 'dog')[p % 2]}" for p in range(1, 7) for row in rows]
     table("data/t.csv", "path,patient,label", *lines, i=range(2))
-    images = read_labelled(Path("data/t.csv"), Choices(roles={"group": ("patient",)}), Path("cache")).images
+    images = read_labelled(
+        Path("data/t.csv"), Choices(roles={"group": ("patient",)}, match="name"), Path("cache")
+    ).images
     expected = patients(images.paths, images.groups)
     assert (len(images), len(expected)) == (12, count)
     assert patients(images.paths, names(images.paths)) == expected

@@ -10,7 +10,7 @@ from quorate.data.reading.tables import is_group_name
 from quorate.discovery.options import Question
 from quorate.infra.formats.tables import open_table, with_joined_header
 from quorate.schemas.errors import DataError
-from tests.support.layouts import found, photos, table
+from tests.support.layouts import answered, found, photos, table
 from tests.support.reading import read_data, read_table
 from tests.support.workbooks import workbook
 
@@ -22,7 +22,7 @@ VALUES = {
     "number": [str(i // 2 % 3) for i in NUMBERS],
     "other": [KINDS[i % 3] for i in NUMBERS],
     "quality": [("good", "poor")[i % 2] for i in NUMBERS],
-    "checked": [("yes", "no")[i % 2] for i in NUMBERS],
+    "checked": [("ann", "bob")[i % 2] for i in NUMBERS],
     "patient": [f"P{i // 2}" for i in NUMBERS],
     "town": [("north", "south")[i // 12] for i in NUMBERS],
     "limb": [("arm", "leg")[i // 6 % 2] for i in NUMBERS],
@@ -99,9 +99,18 @@ def test_the_headers_of_pandas_are_read(header, form):
         ("file,Diagnosis,/,Histology,Clinical", "file kind other"),
         ("file,Image quality,,Pathology/,Class,Date,Result", "file quality date kind"),
         ("file,Scanner,,Pathology/,Class,Date,Result", "file quality date kind"),
+        ("file,dx_type,dx", "file quality kind"),
+        ("path,label,diagnosis", "file kind other"),
+        ("file,Diagnosis,/,Reader,Label", "file quality kind"),
+        ("File,Lesion,/,Site,Class", "file limb kind"),
+        ("file,Reader 1,,Reader 2,/,Diagnosis,Date,Diagnosis,Date", "file other date kind date"),
+        ("file,image_quality_class,histology", "file quality kind"),
+        ("file,class,diagnosis", "file quality kind"),
+        ("file,first diagnosis,diagnosis of the panel", "file other kind"),
+        ("file,label,second opinion", "file other kind"),
     ],
 )
-def test_init_stops_if_a_group_speaks_against_the_guess(header, columns):
+def test_init_stops_if_two_columns_may_have_the_classes(header, columns):
     file = write(header, columns)
     results = [labels(found(file, *words)) for words in answers(file)]
     assert len(results) > 1 and results.count(TRUTH) == 1
@@ -110,13 +119,9 @@ def test_init_stops_if_a_group_speaks_against_the_guess(header, columns):
 @pytest.mark.parametrize(
     ("header", "columns"),
     [
-        ("file,dx_type,dx", "file quality kind"),
         ("file,class,diagnosis", "file number kind"),
-        ("path,label,diagnosis", "file kind other"),
-        ("file,Diagnosis,/,Reader,Label", "file quality kind"),
         ("file,confirmed diagnosis,view", "file kind limb"),
         ("File,,View/,Class,Side", "file kind limb"),
-        ("File,Lesion,/,Site,Class", "file limb kind"),
         ("File,Image quality,,Diagnosis,/,Class,Checked,Histology,2024", "file quality checked kind number"),
         ("file,diagnosis date,final diagnosis", "file date kind"),
         ("file,Image quality,,Findings,,/,Class,Checked,box,disc,wedge", "file quality checked box disc wedge"),
@@ -126,27 +131,10 @@ def test_init_does_not_ask_if_one_column_fits_best(header, columns):
     assert labels(found(write(header, columns))) == TRUTH
 
 
-@pytest.mark.parametrize(
-    ("header", "columns", "guess"),
-    [
-        ("file,Reader 1,,Reader 2,/,Diagnosis,Date,Diagnosis,Date", "file other date kind date", "other"),
-        ("file,image_quality_class,histology", "file quality kind", "quality"),
-        ("file,class,diagnosis", "file quality kind", "quality"),
-        ("file,first diagnosis,diagnosis of the panel", "file other kind", "other"),
-    ],
-)
-def test_a_script_keeps_its_column_and_is_warned_of_the_other(header, columns, guess):
-    result = found(write(header, columns))
-    assert labels(result) == dict(zip(VALUES["file"], VALUES[guess], strict=True))
-    assert "other column" in result.warnings and "--role" in result.said
-    corrected = result.following("other column")
-    assert labels(corrected) == TRUTH and "other column" not in corrected.kinds
-
-
-def test_a_script_keeps_its_owners_and_is_warned_of_the_others():
-    result = found(write("file,label,site,hospital", "file kind limb town"))
-    assert set(result.images.clients) == {"arm", "leg"} and "--role owner=hospital" in result.said
-    assert set(result.following("other column").images.clients) == {"north", "south"}
+def test_init_stops_if_two_columns_may_have_the_owners():
+    file = write("file,label,site,hospital", "file kind limb town")
+    owners = [set(found(file, *words).images.clients) for words in answers(file)]
+    assert owners == [{"arm", "leg"}, {"north", "south"}]
 
 
 def test_a_terminal_asks_for_the_classes_and_the_owners(monkeypatch):
@@ -154,7 +142,6 @@ def test_a_terminal_asks_for_the_classes_and_the_owners(monkeypatch):
     monkeypatch.setattr("click.prompt", lambda *_, **__: 2)
     result = found(write("file,class,diagnosis,site,hospital", "file quality kind limb town"))
     assert labels(result) == TRUTH and set(result.images.clients) == {"north", "south"}
-    assert "other column" not in result.kinds
 
 
 @pytest.mark.parametrize(
@@ -173,8 +160,8 @@ def test_a_remark_or_a_harmless_group_changes_no_role(header):
 
 
 def test_the_zeros_and_ones_of_two_readers_are_no_labels_of_their_own():
-    result = found(write("file,label_ann,label_bob", [VALUES["file"], "01" * 12, "0111" * 6]))
-    assert result.images.classes == ("0", "1") and "other column" in result.warnings
+    result = answered(write("file,label_ann,label_bob", [VALUES["file"], "01" * 12, "0111" * 6]))
+    assert result.images.classes == ("0", "1")
 
 
 def test_the_dummies_of_pandas_give_one_class():

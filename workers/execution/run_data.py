@@ -24,6 +24,7 @@ from quorate.schemas.advice import Command, advise
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.experiment import Setting
+from quorate.schemas.migrations.readings import as_read
 from quorate.schemas.policy import Policy
 from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
 from quorate.workers.execution.site import Site, site_secret
@@ -203,11 +204,13 @@ class RunData:
 
     def _read(self) -> Images:
         # Any plugin may be named here: in the pool the experiment names it, at a site the site itself.
+        experiment = self._setting.experiment
         if self._site and self._usable:
-            images = images_of_one_owner(self._site, self._cache)
+            data = as_read(self._site.data, experiment)
+            images = images_of_one_owner(self._site.model_copy(update={"data": data}), self._cache)
         else:
-            images = read_images(self._splitter.data, self._cache)
-        return ignoring_copies(images) if "split" in self._setting.experiment.legacy else images
+            images = read_images(as_read(self._splitter.data, experiment), self._cache)
+        return ignoring_copies(images) if "split" in experiment.legacy else images
 
     def _key(self, run: str, seed: int) -> str:
         return digest(canonical([run, self._splitter.site, seed, self._splitter.data.model_dump(mode="json")]))

@@ -1,5 +1,6 @@
 """Your own images, listed in a file."""
 
+import operator
 from pathlib import Path
 from typing import Annotated, Self
 
@@ -20,8 +21,10 @@ from quorate.data.reading.old_keys import (
 )
 from quorate.data.reading.path_patterns import Pattern, placeholders_in
 from quorate.data.reading.recipe import OBJECTIVES, Recipe, RoleTexts, parse_roles
+from quorate.data.reading.row_images import Match
 from quorate.data.reading.tables import Join
 from quorate.data.reading.unknown_labels import UnknownLabels
+from quorate.data.reading.unsure import Names
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.base import Frozen, Label, Plugin
 
@@ -40,7 +43,7 @@ class Csv(Plugin):
     class Params(Frozen):
         """file: the table, or a pattern for several: `"{owner}/labels.csv"`, `"{split}.csv"`.
 
-        root: a folder in which images are found by id or name; null: paths start at the table's folder.
+        root: the folder with the images. Paths start there or at the table's folder, and may then lack the extension.
         layout: patterns for the images under `root`, with what the table lacks: `"{owner}/{group}/*"`. It may have
         `{class}` if `key` is given, or if `columns` has `label: null`.
         exclude: patterns of files and folders under `root` to leave out. on_unreadable: as in `folder`.
@@ -54,7 +57,7 @@ class Csv(Plugin):
         lacks, as for folders. groups: as in `folder`; without `root`, the paths of its tables start at the
         folder of `file`. tables: as in `folder`.
         key: the column that names the image, after those that name its folders, if any. With it, only the columns
-        that you name are read. The order of the folders is ignored, so `1/2` and `2/1` cannot be told apart.
+        that you name are read. With `match: name`, the order of the folders is ignored.
         roles: as in `folder`, e.g. `{class: diagnosis, group: patient_id}`; other fields than
         this table's columns need `root`. any_extension: `7.dcm` also names `7.png`, unless another row does.
         skip_tables: tables that `file` matches but that are not read, such as a `test.csv` without labels.
@@ -62,6 +65,7 @@ class Csv(Plugin):
         unknown_labels: what the unknown labels in `label_columns` mean: `absent` or `present`, or one of these for each
         kind, e.g. `{empty: absent, uncertain: present, no_column: absent}`. The others count neither in training nor
         in scores. `no_column` also covers the labels that only other sites record.
+        match, keep, drop, lenient: as in `folder`.
         """
 
         file: Path
@@ -85,6 +89,10 @@ class Csv(Plugin):
         key: Annotated[tuple[str, ...], BeforeValidator(as_tuple)] = Field(default=(), exclude_if=lambda key: not key)
         any_extension: bool = Field(default=False, exclude_if=lambda is_set: not is_set)
         unknown_labels: UnknownLabels = Field(default={}, exclude_if=lambda meanings: not meanings)
+        match: Match | None = Field(default=None, exclude_if=operator.not_)
+        keep: Names = Field(default=(), exclude_if=operator.not_)
+        drop: Names = Field(default=(), exclude_if=operator.not_)
+        lenient: bool = Field(default=False, exclude_if=operator.not_)
 
         def recipe(self, *, opens_tables: bool = True) -> Recipe:
             """How these parameters read the images. Raises ValueError, and DataError if it opens the tables."""
@@ -93,7 +101,9 @@ class Csv(Plugin):
             options = self.model_dump(include={"header", "encoding", "skip_tables", "any_extension"})
             tables = {**self.tables, MAIN: Join(key=key, **options)}
             same = ("file", "root", "layout", "exclude", "groups", "classes", "separator", "on_unreadable")
-            values = {name: getattr(self, name) for name in (*same, "unknown_labels")}
+            values = {
+                name: getattr(self, name) for name in (*same, "unknown_labels", "match", "keep", "drop", "lenient")
+            }
             recipe = Recipe(roles=parse_roles(self.roles, tables), tables=tables, **values)
             if self.label_columns:
                 recipe = recipe.with_role("class" if self.one_hot else "labels", Flags(self.label_columns))

@@ -1,5 +1,6 @@
 """Your own images in folders."""
 
+import operator
 from pathlib import Path
 from typing import Self
 
@@ -12,8 +13,10 @@ from quorate.data.reading.loader import load_images
 from quorate.data.reading.old_keys import Rules
 from quorate.data.reading.path_patterns import PathPattern, Pattern
 from quorate.data.reading.recipe import Recipe, RoleTexts, parse_roles
+from quorate.data.reading.row_images import Match
 from quorate.data.reading.tables import Join
 from quorate.data.reading.unknown_labels import UnknownLabels
+from quorate.data.reading.unsure import Names
 from quorate.schemas.base import Frozen, Label, Plugin
 
 
@@ -47,6 +50,12 @@ class Folder(Plugin):
         `{rows_from: 0, matches: "train.csv:label", header: false}`. If ids repeat across folders, a table describes
         the folder that contains it, or the one that it is named after.
         unknown_labels: as in `csv`, if the role `labels` joins columns of 0 and 1: `"t.csv:mass+t.csv:cyst"`.
+        match: for a row with a label whose path leads to no image: `name` searches `root` for it, and `path` counts it
+        as missing. With null, the reading stops if a search would find one.
+        keep: doubtful labels that count: `hidden` or `struck` rows, rows with a cell such as `status=rejected`, or a
+        class such as `NA`. The reading stops at each until this key or the next names it.
+        drop: those that are left out. It also takes any other class.
+        lenient: take every name and every doubtful label unasked. Quorate sets it for a stored run that did so.
         """
 
         root: Path
@@ -61,6 +70,10 @@ class Folder(Plugin):
         roles: RoleTexts = Field(default={}, exclude_if=lambda roles: not roles)
         tables: dict[str, Join] = Field(default={}, exclude_if=lambda tables: not tables)
         unknown_labels: UnknownLabels = Field(default={}, exclude_if=lambda meanings: not meanings)
+        match: Match | None = Field(default=None, exclude_if=operator.not_)
+        keep: Names = Field(default=(), exclude_if=operator.not_)
+        drop: Names = Field(default=(), exclude_if=operator.not_)
+        lenient: bool = Field(default=False, exclude_if=operator.not_)
 
         def recipe(self) -> Recipe:
             """How these parameters read the images. Raises ValueError."""

@@ -2,7 +2,10 @@
 
 recipe         what to read; `fields` has the kinds of fields, and `data_params` converts from and to an experiment
 field_values   lists the images, and finds the values of a field; `tables` opens tables, and `join` matches their rows
-caption_files  reads captions in JSON, and in a text file beside each image
+row_images     says which image a row means; `stored_hashes` follows one that has moved
+formats        turns the `document` of a labelling tool into a plain table
+doubts         stops at labels that may not be meant, with the error in `unsure`
+caption_files  reads the captions in a text file beside each image
 cells          the rules for ids, labels and missing values
 label_columns  reads a column of 0 and 1 for each label; `label_cells` and `unknown_labels` say what a cell means
 selection_column  reads the column that says which images a model chose for labelling

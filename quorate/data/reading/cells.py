@@ -36,9 +36,12 @@ MISSING = {
 """What programs write for a missing value."""
 
 
-NO_LABEL = {"", "nan", "NaN", "<NA>", "#N/A", "unlabeled", "unlabelled", "Unlabeled", "Unlabelled"}
+NO_LABEL = {"", "nan", "NaN", "<NA>", "#N/A", "unlabeled", "_unlabeled", "unlabelled", "Unlabeled", "Unlabelled"}
 """The cells of images that have no label yet. Others of MISSING show that a formula is broken."""
 
+
+UNLABELLED = re.compile(r"_?(un|not?[ _-]?)(label+(ed|s)?|sorted|classified|annotated)([ _-]?(images|data))?", re.I)
+"""The name of a folder whose images may have no class yet."""
 
 MAYBE_MISSING = {"NA", "na", "N/A", "n/a", "NULL", "Null", "null", "None", "NAN", "\\N", "?", "-", "."}
 """What R, databases and people write for one. These may also be real names."""

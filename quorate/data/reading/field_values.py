@@ -31,6 +31,7 @@ from quorate.data.reading.layouts import FoundImages, find_by_layout, match_layo
 from quorate.data.reading.path_fields import PathValues, Place
 from quorate.data.reading.path_patterns import Fields, class_name, joined_names
 from quorate.data.reading.recipe import Recipe
+from quorate.data.reading.row_images import Matching
 from quorate.data.reading.tables import (
     Join,
     TableFile,
@@ -51,11 +52,18 @@ CHECKED_FIRST = 1000
 class FieldValues:
     """The fields of the images of an index. joins: how each table is joined, by its path. Methods raise DataError.
 
-    tables: those that were read so far.
+    tables: those that were read so far. matching: how the rows of a table find their images; None searches by name.
     """
 
-    def __init__(self, index: ImageIndex, joins: Mapping[str, Join], main: JoinedTable | None = None) -> None:
+    def __init__(
+        self,
+        index: ImageIndex,
+        joins: Mapping[str, Join],
+        main: JoinedTable | None = None,
+        matching: Callable[[str], Matching] | None = None,
+    ) -> None:
         self.index, self._joins = index, joins
+        self._matching = matching
         self.tables = {MAIN: main} if main else {}
 
     def table(self, name: str) -> JoinedTable:
@@ -63,7 +71,8 @@ class FieldValues:
         if name not in self.tables:
             join = self._joins[name]
             values = self.of(parse_field(join.matches, self._joins)) if join.matches else ()
-            self.tables[name] = JoinedTable(join, self.index, values=values).read(name)
+            matching = self._matching(name) if self._matching else "name"
+            self.tables[name] = JoinedTable(join, self.index, values=values, matching=matching).read(name)
         return self.tables[name]
 
     def of(self, field: Source) -> list[str]:
@@ -146,7 +155,7 @@ def open_main_tables(recipe: Recipe) -> list[TableFile]:
     titles = [own.title for own in recipe.columns if own.table == MAIN and own.title not in recipe.flags]
     wanted = [join.key[-1:], recipe.flags, *([title] for title in titles)]
     files = table_files(recipe.file, join.skip_tables)
-    return [open_by_columns(file, fields, join, wanted) for file, fields in files.items()]
+    return [open_by_columns(file, fields, join, wanted, is_lenient=recipe.lenient) for file, fields in files.items()]
 
 
 def find_images(recipe: Recipe) -> tuple[FoundImages, FieldValues]:
@@ -163,7 +172,7 @@ def find_images(recipe: Recipe) -> tuple[FoundImages, FieldValues]:
         files = open_main_tables(recipe)
         if recipe.on_unreadable == "fail":
             _check_first_rows(recipe, index, files[0])
-        main = JoinedTable(recipe.tables[MAIN], index, "main").add(files)
+        main = JoinedTable(recipe.tables[MAIN], index, "main", matching=recipe.matching(MAIN)).add(files)
         if recipe.old and recipe.old.needs_layout:
             for path in set(tree.images) - index.images.keys():
                 main.rows.pop(path, None)
@@ -175,17 +184,20 @@ def find_images(recipe: Recipe) -> tuple[FoundImages, FieldValues]:
         unread = [path for path in tree.others if not path.endswith(read)]
         found = find_by_layout(replace(tree, others=unread), recipe.layout)
     others: dict[str, Fields] = {path: {} for path in tree.images if has_side_tables and path not in found.images}
-    return found, FieldValues(ImageIndex(root, {**found.images, **others}), recipe.tables, main)
+    return found, FieldValues(ImageIndex(root, {**found.images, **others}), recipe.tables, main, recipe.matching)
 
 
 def _check_first_rows(recipe: Recipe, index: ImageIndex, file: TableFile) -> None:
     """Raise DataError if none of the first rows names a file. They are probably ids, or paths of another machine."""
-    rows = JoinedTable(recipe.tables[MAIN], index, "main").add([replace(file, most_rows=CHECKED_FIRST)]).rows
+    if recipe.root and recipe.matching(MAIN) == "ask":  # the whole table is asked about
+        return
+    first = replace(file, most_rows=CHECKED_FIRST)
+    rows = JoinedTable(recipe.tables[MAIN], index, "main", matching=recipe.matching(MAIN)).add([first]).rows
     label = plain(recipe.main_column("class"))
     paths = [path for path, own in rows.items() if own[0].cell(label) not in NO_LABEL]
     if len(paths) > 1 and not any(os.path.lexists(index.root / path) for path in paths):
         message = f"{rows[paths[0]][0].at}there is no {index.root / paths[0]}, and the next rows name no files either"
-        raise DataError(message, hint="set data.params.root to the folder with the images: they are then found by name")
+        raise DataError(message, hint="set data.params.root to the folder with the images")
 
 
 def _listed_by(main: JoinedTable, index: ImageIndex, tree: FileTree) -> FoundImages:

@@ -1,4 +1,4 @@
-"""Finds the image that a table or a list means by an id, a bare name, or a path from another machine.
+"""Looks images up by their paths, and searches for them by an id, a bare name, or a path from another machine.
 
 The folders that other columns name may be at any level, so `1/2` and `2/1` are not told apart.
 """
@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property, lru_cache
 from pathlib import Path
+from unicodedata import normalize
 from urllib.parse import unquote
 
 from quorate.data.multimaps import lists_by_key
@@ -52,6 +53,15 @@ class ImageIndex:
     def _by_key(self) -> dict[str, list[str]]:
         """Not needed for a table with the exact paths."""
         return lists_by_key((key, path) for path in self.images for key in _keys(path.rpartition("/")[2]))
+
+    @cached_property
+    def _by_path(self) -> dict[str, list[str]]:
+        composed = ((normalize("NFC", path), path) for path in self.images)
+        return lists_by_key((key, path) for text, path in composed for key in {text, stem(text)})
+
+    def at(self, path: str) -> list[str]:
+        """The images with this path from the root, which may lack its extension."""
+        return [path] if path in self.images else self._by_path.get(normalize("NFC", path), [])
 
     def named(self, text: str) -> list[str]:
         """The candidates if nothing else is known. They are remembered."""

@@ -3,6 +3,7 @@
 import os
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import Literal, Self
@@ -10,12 +11,15 @@ from typing import Literal, Self
 from quorate.data.findings import Finding
 from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.cells import parse_cell
+from quorate.data.reading.formats import NamedTable
 from quorate.data.reading.image_index import ImageIndex, ambiguous_name, shared_folders
 from quorate.data.reading.name_words import stem, words
 from quorate.data.reading.other_sources import refuse_url
 from quorate.data.reading.path_fields import PATH_FIELD
 from quorate.data.reading.path_patterns import Fields
+from quorate.data.reading.row_images import ByPath, Matching, by_hash, has_folders, without_namesakes
 from quorate.data.reading.sheet_findings import sheet_findings
+from quorate.data.reading.stored_hashes import HASH_COLUMN, SIZE_COLUMN
 from quorate.data.reading.table_paths import TablePaths
 from quorate.data.reading.table_scope import ImagesByKey, lies_in_and_outside, of_own_folder, of_own_part
 from quorate.data.reading.tables import (
@@ -29,6 +33,7 @@ from quorate.data.reading.tables import (
     plain,
     raise_row_errors,
 )
+from quorate.data.reading.unsure import Unsure
 from quorate.schemas.errors import DataError
 
 Kind = Literal["side", "list", "main"]
@@ -44,6 +49,7 @@ DOUBTS = {
     "rows for one folder": "fit several folders, but count only for the one that its path names",
     "rows for two folders": "fit images in its own folder and in another, and count for both",
     "rows by name alone": "name other folders than their images have, and are matched by the file name alone",
+    "rows without their content": "are not used, because no image has the hash in their column sha256",
     "other extensions": "have another extension than their images, and need `any_extension: true`",
 }
 
@@ -52,11 +58,21 @@ class JoinedTable:
     """The rows of each image, from one table or from all that match a pattern.
 
     index: the images; without any, the keys of a main table are paths. values: those of the field `join.matches`.
-    all_rows: in the order of the files. errors: the rows that are broken. doubts: the keys for each kind in DOUBTS.
+    matching: whether a key must be a path. all_rows: in the order of the files.
+    errors: the rows that are broken. doubts: the keys for each kind in DOUBTS.
     """
 
-    def __init__(self, join: Join, index: ImageIndex, kind: Kind = "side", values: Sequence[str] = ()) -> None:
+    def __init__(
+        self,
+        join: Join,
+        index: ImageIndex,
+        kind: Kind = "side",
+        values: Sequence[str] = (),
+        matching: Matching = "name",
+    ) -> None:
         self.join, self._index, self._kind = join, index, kind
+        self._matching = matching
+        self._unmatched: list[TableRow] = []
         self.files: list[TableFile] = []
         self.rows: dict[str, list[TableRow]] = {}
         self.all_rows: list[TableRow] = []
@@ -70,25 +86,62 @@ class JoinedTable:
         """Open and add the tables with this path from the root. Raises DataError."""
         self._pattern = pattern
         files = self.join.files(self._index.root, pattern)
-        self.add([open_by_key(file, fields, self.join, self._is_known) for file, fields in files.items()])
+        opened = partial(open_by_key, join=self.join, is_known=self._is_known, is_lenient=self._matching == "lenient")
+        self.add([opened(file, fields) for file, fields in files.items()])
         raise_row_errors(self.errors)
         return self
 
     def add(self, files: Sequence[TableFile]) -> Self:
-        """Match the rows of some tables. Raises DataError."""
+        """Match the rows of some tables. Raises DataError, and Unsure if only a search by name finds some images."""
         self.files += files
         keyed = [(file, self._rows_by_key(file)) for file in files]
-        has_exact = not self._index.images or any(
-            self._candidates(key, file.fields) for file, rows in keyed for key in rows
-        )
+        searched = [(file, rows) for file, rows in keyed if self._searches(file)]
+        has_exact = any(self._candidates(key, file.fields) for file, rows in searched for key in rows)
         any_extension = self.join.any_extension or not (has_exact or self._kind == "side")
         for file, rows in keyed:
-            for key, paths in self._images(file, rows, any_extension=any_extension):
+            found = self._by_name(file, rows, any_extension) if self._searches(file) else self._by_path(file, rows)
+            for key, paths in found:
                 for path in paths:  # the images of one key share their list
                     self.rows[path] = [*self.rows[path], *rows[key]] if path in self.rows else rows[key]
         if self._kind == "side" and not self.join.matches:
             self.rows |= {path: self._closest(rows, path) for path, rows in self.rows.items() if len(rows) > 1}
+        if self._matching == "ask" and self._unmatched and self._index.images:
+            self._ask_for_names()
         return self
+
+    def drop(self, rows: Iterable[TableRow]) -> list[str]:
+        """Leave out some rows, and return the images that have no other."""
+        unwanted = {(row.table, row.number) for row in rows}
+        kept = {
+            path: [row for row in own if (row.table, row.number) not in unwanted] for path, own in self.rows.items()
+        }
+        self.rows = {path: own for path, own in kept.items() if own}
+        return [path for path, own in kept.items() if not own]
+
+    def _searches(self, file: TableFile) -> bool:
+        """Whether the keys of a table are looked up, and are not paths."""
+        has_unique_names = isinstance(file.text, NamedTable) and file.text.export.has_unique_names
+        is_allowed = self._matching in ("name", "lenient") or (has_unique_names and self._matching == "ask")
+        return bool(self.join.matches) or (is_allowed and bool(self._index.images))
+
+    def _ask_for_names(self) -> None:
+        """Raise Unsure if a row whose path leads nowhere has the name of an image."""
+        search = JoinedTable(self.join.model_copy(update={"any_extension": True}), self._index).add(self.files)
+        namesakes = search._image_of_each_row()
+        if rows := [row for row in self._unmatched if (row.table, row.number) in namesakes]:
+            row = rows[0]
+            found = f"{namesakes[row.table, row.number]} has that name"
+            others = f"; {len(rows):,} rows are like this" if rows[1:] else ""
+            message = f"{row.at}no image has the path {self._key_of_row(row)!r}, but {found}{others}"
+            readings = [({"match": "name"}, "take such images"), ({"match": "path"}, "count these as missing")]
+            raise Unsure(message, readings)
+
+    def _image_of_each_row(self) -> dict[tuple[TableFile, int], str]:
+        """By its table and its number. An ambiguous row gets the first of its images."""
+        ambiguous = {key: self._index.named(key) or [key] for key in self.doubts["ambiguous rows"]}
+        keys = {(row.table, row.number): self._key_of_row(row) for row in self.all_rows if ambiguous}
+        found = {(row.table, row.number): path for path, rows in self.rows.items() for row in rows}
+        return found | {place: ambiguous[key][0] for place, key in keys.items() if key in ambiguous}
 
     @property
     def header(self) -> list[str]:
@@ -118,14 +171,26 @@ class JoinedTable:
             if plain(file.header[-1]) not in self._key_names and names[-1][-1:].isalpha():
                 check_last_name(rows[-1], names, fewest=2)
         found = defaultdict[str, list[TableRow]](list)
+        followed = self._followed(file, rows)
         for place, row in enumerate(rows):
             key = self._key_of_row(row) if self.join.key else self._number_of_row(row, place)
             try:
                 self._check(row, key)
-                found[key].append(row)
             except DataError as e:
                 self.errors.append((row, e))
+                continue
+            if present := followed.get(row.number, key):
+                found[present].append(row)
+            elif key:
+                self.doubts["rows without their content"].append(key)
         return found
+
+    def _followed(self, file: TableFile, rows: Sequence[TableRow]) -> dict[int, str]:
+        """The present path of each row that has a stored hash, or an empty text."""
+        if HASH_COLUMN not in file.columns or self.join.matches or self._matching == "lenient":
+            return {}
+        cells = {row.number: (self._key_of_row(row), row.cell(HASH_COLUMN), row.cell(SIZE_COLUMN)) for row in rows}
+        return by_hash(cells, file.text.file.parent, self._index)
 
     def _number_of_row(self, row: TableRow, place: int) -> str:
         expected = place + 1 + (row.table.text.top if self.join.header else 0)
@@ -138,9 +203,11 @@ class JoinedTable:
         return self._key([row.cell(name) for name in self._key_names])
 
     def _key(self, cells: Sequence[str]) -> str:
-        if len(cells) > 1 and not self.join.matches:
-            return self._index.completed(cells[-1], cells[:-1])
-        return " ".join(cells)
+        if self.join.matches or len(cells) == 1:
+            return " ".join(cells)
+        if self._matching in ("ask", "path"):
+            return "/".join(filter(None, cells))
+        return self._index.completed(cells[-1], cells[:-1])
 
     def _check(self, row: TableRow, key: str) -> None:
         """Raise DataError for a broken row. A note of several lines is allowed if at most one names an image."""
@@ -168,16 +235,32 @@ class JoinedTable:
             return ()
         return self._index.candidates(key, fields) if fields and self._kind == "main" else self._index.named(key)
 
-    def _images(
-        self, file: TableFile, rows: Mapping[str, list[TableRow]], *, any_extension: bool
+    def _by_path(self, file: TableFile, rows: Mapping[str, list[TableRow]]) -> Iterator[tuple[str, Sequence[str]]]:
+        """Each key of a table with the image at that path. For the main table, that may be no file of the index."""
+        if not self._index.images:
+            yield from self._single_images(file, rows, dict.fromkeys(rows, ()))
+            return
+        paths = ByPath(rows, file.text.file.parent, self._index, any_extension=self.join.any_extension)
+        self._unmatched += [row for key, own in paths.found.items() if not own for row in rows[key]]
+        for key, named in paths.found.items():
+            if named[1:]:
+                self.errors.append((rows[key][0], ambiguous_name(key, named)))
+            else:
+                yield key, named or ([paths.place(key)] if self._kind == "main" else [])
+
+    def _by_name(
+        self, file: TableFile, rows: Mapping[str, list[TableRow]], any_extension: bool
     ) -> Iterable[tuple[str, Sequence[str]]]:
-        """Each key of a table with the images that it means."""
+        """Each key of a table with the images that a search finds. A path that leads to an image means only that."""
         found = {key: self._candidates(key, file.fields) for key in rows}
-        converted = dict(self._converted(found, file)) if self._index.images and not self.join.matches else {}
+        converted = {} if self.join.matches else dict(self._converted(found, file))
         if any_extension:
             found |= converted
         elif converted:
             self.doubts["other extensions"] += converted
+        if not (self.join.matches or self._matching == "lenient"):
+            exact = ByPath([key for key in rows if has_folders(key)], file.text.file.parent, self._index).found
+            found = without_namesakes(found | {key: paths for key, paths in exact.items() if len(paths) == 1})
         if self._kind != "side":
             return self._single_images(file, rows, found)
         if self.join.matches and not PATH_FIELD.fullmatch(self.join.matches):
@@ -244,8 +327,3 @@ def key_of(text: str) -> str:
     if (name := stem(text)) != text:
         return words(name.replace("\\", "/").rpartition("/")[2])
     return ("-" if text.startswith("-") else "") + words(text.removesuffix(".0"))
-
-
-def has_folders(key: str) -> bool:
-    """Whether a key is a path, and not a bare name."""
-    return "/" in key or "\\" in key

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from quorate.data.findings import Finding, left_out
 from quorate.data.images import Images, Part
-from quorate.data.reading.caption_files import caption_table
 from quorate.data.reading.file_tree import FileTree, list_files
+from quorate.data.reading.formats import named_table
 from quorate.data.reading.other_sources import other_source, refuse_other_source
 from quorate.data.reading.part_names import part_named
 from quorate.data.reading.path_patterns import Fields, PathPattern, first_match, has_fields
@@ -91,7 +91,7 @@ def matching_files(pattern: Path, *, reads_json: bool = False) -> dict[Path, Fie
     """The files that a pattern stands for, such as `{split}.csv`; else that one file. Raises DataError."""
     if os.path.lexists(pattern) or not has_fields(str(pattern)):
         is_json = pattern.suffix.lower() in json_tables.SUFFIXES
-        if not (is_json and (reads_json or (os.path.isfile(pattern) and caption_table(pattern)))):
+        if not (is_json and (reads_json or (os.path.isfile(pattern) and named_table(pattern, None)))):
             refuse_other_source(pattern)
         return {pattern: {}}
     start = next(i for i, name in enumerate(pattern.parts) if has_fields(name) or "*" in name)

@@ -29,6 +29,7 @@ from quorate.data.reading.patients import with_patients
 from quorate.data.reading.recipe import OBJECTIVES, Recipe
 from quorate.data.reading.rows import ImageRows
 from quorate.data.reading.selection_column import can_test_note, new_label_notes
+from quorate.data.reading.stored_hashes import BOOKKEEPING
 from quorate.data.reading.tables import TableFile, is_group_name, plain
 from quorate.data.selection import SELECTION_COLUMN
 from quorate.data.train_test_split import PARTS, complete_split
@@ -154,7 +155,7 @@ def _lists_as_classes(images: Images, rows: ImageRows) -> Iterator[Finding]:
 def unused_columns(file: TableFile, recipe: Recipe) -> list[str]:
     """The titles of the main table's columns that have no role."""
     used = [column.title for column in recipe.columns if column.table == MAIN]
-    return file.unused_columns([*recipe.tables[MAIN].key, *used])
+    return file.unused_columns([*recipe.tables[MAIN].key, *used, *BOOKKEEPING])
 
 
 def _unused_parts(rows: ImageRows, main: JoinedTable) -> Iterator[Finding]:

@@ -192,7 +192,11 @@ class TableRule(Frozen):
         return [min(own) if len(own) == 1 else "" for own in found]
 
     def _by_join(self, files: Sequence[TableFile], join: Join, paths: Sequence[str]) -> list[str]:
-        rows = JoinedTable(join, ImageIndex(Path(), {path: {} for path in paths}), "list").add(files).rows
+        rows = (
+            JoinedTable(join, ImageIndex(Path(), {path: {} for path in paths}), "list", matching="lenient")
+            .add(files)
+            .rows
+        )
         return [max((id_key(row.cell(plain(self.column))) for row in rows.get(path, ())), default="") for path in paths]
 
 

@@ -25,7 +25,7 @@ class PartialJoin(JoinedTable):
         self._paths, self._given = TablePaths(folder), {_identity(path): path for path in images}
         self.index = ImageIndex(folder, {path: {} for path in self._given.values()})
         names = [os.path.basename(path) for path in self.index.images]
-        super().__init__(Join(key=key, any_extension=True), self.index, "list", names)
+        super().__init__(Join(key=key, any_extension=True), self.index, "list", names, "lenient")
         self.is_loose = False
 
     def rows_of(self, image: str) -> Sequence[TableRow]:

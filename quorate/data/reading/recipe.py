@@ -25,6 +25,7 @@ from quorate.data.reading.fields import (
 )
 from quorate.data.reading.group_rules import GroupRule, as_tuple
 from quorate.data.reading.path_patterns import placeholders_in
+from quorate.data.reading.row_images import Match, Matching
 from quorate.data.reading.tables import Join
 from quorate.data.reading.unknown_labels import Meanings
 from quorate.data.train_test_split import PARTS
@@ -81,6 +82,22 @@ class Recipe:
     on_unreadable: OnUnreadable = "fail"
     old: OldRules | None = None
     unknown_labels: Meanings = field(default_factory=dict)
+    match: Match | None = None
+    keep: tuple[str, ...] = ()
+    drop: tuple[str, ...] = ()
+    lenient: bool = False
+
+    @property
+    def label_tables(self) -> list[str]:
+        """The main table, those with the labels, and those through which they are joined."""
+        names = [column.table for column in columns_in(*self.roles.get(self.target, ()))]
+        return list(needed_tables([*names, *({MAIN} & self.tables.keys())], self.tables))
+
+    def matching(self, table: str | None = None) -> Matching:
+        """How the rows of a table, or of a split list, find their images. Only those with labels need paths."""
+        if self.lenient:
+            return "lenient"
+        return (self.match or "ask") if table in self.label_tables else "name"
 
     @property
     def target(self) -> str:

@@ -9,6 +9,7 @@ from itertools import chain, compress
 
 from quorate.data.findings import Finding, examples, left_out
 from quorate.data.images import NO_DOMAIN, Part
+from quorate.data.reading import doubts
 from quorate.data.reading.cells import NO_LABEL, SEPARATORS, TEST_OF_ALL, whole_numbers
 from quorate.data.reading.field_values import find_images
 from quorate.data.reading.fields import MAIN, Column, Placeholder, Source
@@ -23,7 +24,7 @@ from quorate.data.reading.selection_column import SelectionColumn, ignored_selec
 from quorate.data.reading.tables import Join, TableFile, check_column, check_last_name, plain, raise_row_errors
 from quorate.data.train_test_split import PARTS
 from quorate.schemas.errors import DataError
-from quorate.schemas.names import reading
+from quorate.schemas.names import matching_name, reading
 
 COVERED = 0.9
 """A role that a smaller share of the labelled images has may not be meant."""
@@ -79,7 +80,9 @@ class ImageRows:
         self._read_selection(recipe)
         self._read_split_lists()
         self._skip()
+        self._settle_row_doubts()
         self._read_labels()
+        self._settle_class_doubts()
         self._read_owners()
         self._read_split()
         self._read_groups()
@@ -121,7 +124,9 @@ class ImageRows:
         if not (pattern := self.recipe.split_lists):
             return
         index = ImageIndex(self.fields.index.root, self.found.images)
-        lists = JoinedTable(Join(key=("column1",), header=False), index, "list").read(pattern)
+        lists = JoinedTable(Join(key=("column1",), header=False), index, "list", matching=self.recipe.matching()).read(
+            pattern
+        )
         parts = split_names([file.fields for file in lists.files])
         self.split_names = {file.text.file.name: parts[file.name] for file in lists.files}
         for path, (first, *others) in lists.rows.items():
@@ -137,6 +142,30 @@ class ImageRows:
         for field in self.recipe.roles.get("skip", ()):
             self._leave_out([row for row, values in self._with(self.fields.all_of(field)) if values], str(field))
             self._require_images(f"the role skip leaves out all images: {field}")
+
+    def _settle_row_doubts(self) -> None:
+        """Raises Unsure for hidden, struck or cancelled rows, unless the user keeps or drops them."""
+        recipe = self.recipe
+        if recipe.lenient:
+            return
+        names = dict.fromkeys([*recipe.label_tables, *(column.table for column in recipe.columns)])
+        tables = {name: self.fields.table(name) for name in names}
+        for name, paths in doubts.settle_rows(tables, recipe, self.used).items():
+            self._leave_out([self.used[path] for path in dict.fromkeys(paths) if path in self.used], name)
+            self._require_images(f"dropping {name} leaves out all images")
+
+    def _settle_class_doubts(self) -> None:
+        """Raises Unsure for a class such as `NA`, unless the user has named it in any way. `label` gives real ones."""
+        recipe = self.recipe
+        if recipe.lenient or recipe.target == "caption" or self.label_columns:
+            return
+        counts = Counter(label for row in self.used.values() for label in row.labels)
+        given = {label for row in self.used.values() if row.selection for label in row.labels}
+        named = [*recipe.keep, *recipe.classes, *recipe.classes.values(), *given]
+        doubts.dropped(list(doubts.about_classes(counts, are_several=recipe.target == "labels")), named, recipe.drop)
+        for name in filter(None, (matching_name(name, counts) for name in recipe.drop)):
+            self._leave_out([row for row in self.used.values() if name in row.labels], f"class {name}")
+            self._require_images(f"dropping {name} leaves out all images")
 
     def _read_labels(self) -> None:
         role = self.recipe.target

@@ -1,4 +1,4 @@
-"""Warns of what a spreadsheet tells a person, but not the reader: hidden and struck cells, ditto marks and gaps."""
+"""Warns of what a spreadsheet tells a person, but not the reader: merged cells, ditto marks and gaps."""
 
 from collections.abc import Collection, Iterator, Sequence
 from itertools import groupby, pairwise
@@ -8,8 +8,6 @@ from quorate.data.reading.tables import TableFile, TableRow, plain
 from quorate.infra.formats.workbooks import SAVE_FORMULAS, UNSAVED
 
 DITTO_MARKS = frozenset({*'"〃“”„″', "''", '-"-', "ditto", "do.", "dto.", "same as above"})
-
-LEAVE_OUT = "to leave rows out, delete them, or mark them in a column with the role `skip`"
 
 
 def sheet_findings(rows: Sequence[TableRow], titles: Collection[str], filled: Collection[str]) -> Iterator[Finding]:
@@ -57,11 +55,6 @@ def _of_formatting(file: TableFile, rows: Sequence[TableRow], titles: Collection
     if not (formatting := file.text.formatting):
         return
     places = {file.columns[plain(title)]: title for title in titles if plain(title) in file.columns}
-    hidden = set(formatting.hidden_rows)
-    struck = {number for number, place in formatting.struck if place in places}
-    for kind, numbers in (("hidden or filtered", hidden), ("struck through", struck)):
-        if found := [row for row in rows if row.number in numbers]:
-            yield Finding(f"rows {kind}", f"{found[0].at}this row is {kind}, but is read{_others(found)}", LEAVE_OUT)
     across = {number for number, place in formatting.across if place in places}
     if found := [row for row in rows if row.number in across]:
         text = f"{found[0].at}a cell is merged across columns, but is read only in the first{_others(found)}"

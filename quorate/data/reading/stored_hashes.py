@@ -12,6 +12,11 @@ from quorate.data.multimaps import lists_by_key
 HASH_COLUMN, SIZE_COLUMN = "sha256", "bytes"
 """The columns in which a table stores a `Content`."""
 
+REVISION_COLUMN = "log_entry"
+"""The column that says which state of its log a table of `quorate label` shows."""
+
+BOOKKEEPING = (HASH_COLUMN, SIZE_COLUMN, REVISION_COLUMN)
+
 
 class Content(NamedTuple):
     """sha256: of a file, in lower-case hex. size: its bytes, if known. Files of other sizes need not be read."""

@@ -13,11 +13,13 @@ from typing import Annotated, Literal, NamedTuple, Self
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
 from quorate.data.multimaps import lists_by_key
-from quorate.data.reading.caption_files import IMAGE, caption_table
 from quorate.data.reading.cells import are_flags
+from quorate.data.reading.formats import NamedTable, named_table
+from quorate.data.reading.formats.captions import IMAGE, BrokenJson
 from quorate.data.reading.group_rules import as_tuple
 from quorate.data.reading.layouts import matching_files
 from quorate.data.reading.path_patterns import Fields
+from quorate.infra.formats import json_tables
 from quorate.infra.formats.tables import (
     ALL_SEPARATORS,
     SEPARATORS,
@@ -136,7 +138,8 @@ class TableRow(NamedTuple):
     @property
     def at(self) -> str:
         """The beginning of a message about this row."""
-        place = f"entry {self.number - 1}" if IMAGE in self.table.header[:1] else f"row {self.number}"
+        is_json = self.table.text.file.suffix.lower() in json_tables.SUFFIXES
+        place = f"entry {self.number - 1}" if is_json else f"row {self.number}"
         return f"{self.table.text.file}: {place}: "
 
     def cell(self, column: str) -> str:
@@ -173,7 +176,9 @@ def table_files(pattern: Path, skipped: Sequence[str]) -> dict[Path, Fields]:
     raise DataError(f"skip_tables leaves no table of {pattern}")
 
 
-def open_by_columns(file: Path, fields: Fields, join: Join, wanted: Sequence[Sequence[str]]) -> TableFile:
+def open_by_columns(
+    file: Path, fields: Fields, join: Join, wanted: Sequence[Sequence[str]], *, is_lenient: bool = False
+) -> TableFile:
     """Open a table at the row that names most of some columns. wanted: the possible titles of each.
 
     Raises DataError.
@@ -186,12 +191,14 @@ def open_by_columns(file: Path, fields: Fields, join: Join, wanted: Sequence[Seq
         found = column_indices(cells if join.header else numbered(len(cells)))
         return sum(not titles.isdisjoint(found) for titles in names)
 
-    text = _open(file, fit, join, WITH_SPACES)
+    text = _in_format(file, join, is_lenient=is_lenient) or _open(file, fit, join, WITH_SPACES)
     first = next((cells for _, cells in text.rows(text.top)), [])
     return TableFile(text, fields, first if join.header else numbered(len(first)), join.header)
 
 
-def open_by_key(file: Path, fields: Fields, join: Join, is_known: Callable[[Sequence[str]], object]) -> TableFile:
+def open_by_key(
+    file: Path, fields: Fields, join: Join, is_known: Callable[[Sequence[str]], object], *, is_lenient: bool = False
+) -> TableFile:
     """Open a table at the row that names its key. Raises DataError.
 
     is_known: says whether the cells of a key find an image. Without a header, that shows the right separator.
@@ -203,7 +210,8 @@ def open_by_key(file: Path, fields: Fields, join: Join, is_known: Callable[[Sequ
         has_key = len(keys) == len(join.key) and (join.header or is_known(keys))
         return 2 * bool(has_key) + (len(cells) > 1)
 
-    text = _open(file, fit, join, ALL_SEPARATORS if join.key else SEPARATORS)
+    separators = ALL_SEPARATORS if join.key else SEPARATORS
+    text = _in_format(file, join, is_lenient=is_lenient) or _open(file, fit, join, separators)
     rows = (cells for _, cells in text.rows(text.top if join.header else 1))
     first = next(rows, [])
     widths = {len(first), *map(len, rows if text.separator == " " or not join.header else ())}
@@ -213,9 +221,19 @@ def open_by_key(file: Path, fields: Fields, join: Join, is_known: Callable[[Sequ
     return TableFile(text, fields, first if join.header else numbered(max(widths)), join.header)
 
 
+def _in_format(file: Path, join: Join, *, is_lenient: bool) -> NamedTable | None:
+    """The table of a named format, unless the join asks for columns that only the plain file has."""
+    may_fit = IMAGE in join.key or not (is_lenient or join.matches)
+    try:
+        table = named_table(file, join.encoding) if may_fit and join.header and join.key else None
+    except BrokenJson:
+        if IMAGE in join.key:
+            raise
+        return None
+    return table if table and plain(table.export.image) == plain(join.key[-1]) else None
+
+
 def _open(file: Path, fit: Fit, join: Join, separators: Sequence[str]) -> Table:
-    if IMAGE in join.key and (captions := caption_table(file)):
-        return captions
     table = open_table(file, fit, join.encoding, 2, separators)
     return with_joined_header(table, fit) if join.header else table
 

@@ -14,10 +14,8 @@ from quorate.data.splitting.owners import Owners
 from quorate.discovery.check.doubts import doubts_of
 from quorate.discovery.propose.columns import divide_alike
 from quorate.discovery.propose.masks import find_masks, masks_among
-from quorate.discovery.propose.search import _UNLABELLED
 from quorate.discovery.twins import Twins
 from quorate.infra.terminal.formatting import counted, listed, path_text
-from quorate.schemas.advice import Flag, Wording
 
 
 def data_warnings(images: Images, owners: Owners, without: Collection[str] = ()) -> list[str]:
@@ -36,10 +34,6 @@ def data_findings(images: Images, owners: Owners) -> Iterator[Finding]:
         if any(owners.clients[name].images.has_chosen for name in untested):
             fix = "label more there, because the images that a model chose only train"
         yield Finding("untested owners", f"no test image, and so no score: {listed(untested, 4)}", fix)
-    for name in filter(_UNLABELLED.fullmatch, images.classes):
-        text = f"the class {name!r} may hold images without a label"
-        option = Wording("if so, leave it out with " + Flag("exclude"), datasets="if so, leave out its items")
-        yield Finding("unlabelled class", text, "if so, exclude its folder", option)
     if images.objective == "single_label" and images.groups and divide_alike(images.groups, images.labels.tolist()):
         text = "each class is one patient or part, and class names leave a site"
         yield Finding("groups as classes", text, "check the layout", role="class")
@@ -48,7 +42,6 @@ def data_findings(images: Images, owners: Owners) -> Iterator[Finding]:
 def _missing_values(images: Images) -> Iterator[Finding]:
     """Warn of each name that a program may have written for an empty cell."""
     names = {
-        "class": set(images.classes),
         "client": set(images.clients),
         "domain": set(images.domains),
         "caption": {text for texts in images.texts for text in texts} if images.objective == "captions" else set(),
@@ -59,7 +52,7 @@ def _missing_values(images: Images) -> Iterator[Finding]:
 
 
 def missing_value_warning(kind: str, name: str) -> Finding:
-    """The warning for a name such as `NA`. kind: what it is the name of, for example `class`."""
+    """The warning for a name such as `NA`. kind: what it is the name of, for example `client`."""
     text = f"the {kind} {name!r} may stand for a missing value"
     return Finding("missing value", text, "if so, fill it in or leave these images out")
 

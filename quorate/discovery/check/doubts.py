@@ -15,7 +15,7 @@ from quorate.data.reading.dicom_files import tags_of
 from quorate.data.reading.part_names import part_named
 from quorate.data.splitting.owners import Owners
 from quorate.discovery.options import Option
-from quorate.discovery.propose.levels import way_to_store
+from quorate.discovery.propose.levels import OWNER, way_to_store
 from quorate.discovery.propose.search import MOSTLY
 from quorate.discovery.twins import Twins, signature
 from quorate.infra.terminal.formatting import counted, listed, path_text
@@ -118,6 +118,8 @@ def _storage(images: Images, names: Sequence[str], role: str, twins: Twins) -> I
         yield Finding("copies", f"{who} hold the same files", role=role, is_grave=True)
     elif meaning := way_to_store(distinct):
         yield Finding("storage", f"{who} look like {meaning}", role=role, is_grave=True)
+    elif role == "class" and all(map(OWNER.search, distinct)):
+        yield Finding("storage", f"{who} look like owners", role=role, is_grave=True)
     elif _are_series(images.paths, names):
         yield Finding("storage", f"{who} are series of the same DICOM studies", role=role, is_grave=True)
 
@@ -244,14 +246,11 @@ def _is_slip(short: str, long: str) -> bool:
 
 
 def dropped(images: Images, root: Path, left: Sequence[str]) -> Iterator[Finding]:
-    """Warn if a reading leaves out over a fifth of the files, other than twins of its own. Over half is grave.
-
-    left: their paths.
-    """
+    """Doubt a reading that leaves out over a fifth of the files, other than twins of its own. left: their paths."""
     if 4 * len(left) <= len(images):
         return
     kept = set(map(signature, images.paths))
     left = [path for path in left if signature(root / path) not in kept]
     if 4 * len(left) > len(images):
         text = f"{counted(len(left), 'image')} of {len(images) + len(left):,} are left out, such as {left[0]}"
-        yield Finding("drops", text, is_grave=len(left) > len(images))
+        yield Finding("drops", text, is_grave=True)

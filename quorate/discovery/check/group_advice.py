@@ -12,7 +12,7 @@ from quorate.data.reading.path_fields import FILE_NAME, Place
 from quorate.data.reading.tables import is_group_name
 from quorate.discovery.check.leak_checks import FLATTERS
 from quorate.discovery.check.trial import Trial
-from quorate.discovery.options import GIVE_GROUPS, NO_SPLIT, Option
+from quorate.discovery.options import Option
 from quorate.discovery.propose.fields import ColumnField, Field, PathField
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.groups import FEWEST, can_be_split
@@ -33,7 +33,7 @@ BLOCKS, PAUSE = (20, 100), "5min"
 SAME_SHAPES, SEVERAL = 0.9995, 3
 """If so many pairs have this likeness, they may be copies."""
 
-OWN_SPLIT = Wording("let Quorate make the split with " + Flag("role", {"split": None}), datasets=NO_SPLIT)
+OWN_SPLIT = "let Quorate make the split with " + Flag("role", {"split": None})
 
 SIGNS = {
     "alike namesakes": "files with the same name look alike",
@@ -47,19 +47,18 @@ def alike_images(pairs: Sequence[Pair], trial: Trial, files: Files) -> Iterator[
     """Warn if the search for the closest pairs has shown that the images are not independent."""
     images = trial.images
     if pairs and (search := pairs[0].search).sign:
-        sign = Wording(SIGNS[search.sign], datasets="many images look alike")
+        sign = SIGNS[search.sign]
         text = advise("{}, such as {}", sign, _named(images, *search.evidence[0]))
         text += f"; if such images show one scene or patient, {FLATTERS}"
         if any(isinstance(rule, NeighbourRule) for rule in trial.reading.recipe.groups):
             yield Finding(search.sign, text, "a group may end within a burst; larger groups cut fewer of them")
         else:
             fix = "no field keeps most such pairs together; if you know the groups, write them into a table"
-            option = Wording(_group_option(search.evidence, images, files), datasets=GIVE_GROUPS)
-            yield Finding(search.sign, text, Wording(fix, datasets=GIVE_GROUPS), option, role="group")
+            option = _group_option(search.evidence, images, files)
+            yield Finding(search.sign, text, fix, option, role="group")
     elif (count := sum(pair.likeness >= SAME_SHAPES for pair in pairs)) >= SEVERAL:
         text = f"{count} of the closest pairs on the page have the same shapes"
-        text = Wording(text, datasets=f"{count} pairs of images have the same shapes")
-        cure = OWN_SPLIT if images.parts else Wording("name groups", datasets=GIVE_GROUPS)
+        cure = OWN_SPLIT if images.parts else "name groups"
         yield Finding("same shapes", text, option="if they are copies, " + cure)
 
 
@@ -67,8 +66,7 @@ def _named(images: Images, one: int, other: int) -> str:
     """Two files, from the folder on that holds both."""
     paths = [Path(images.names[i]) if images.names else images.paths[i] for i in (one, other)]
     root = next(filter(paths[0].is_relative_to, paths[1].parents), None)
-    short = " and ".join(path_text(path.relative_to(root) if root else path) for path in paths)
-    return Wording(short, datasets=" and ".join(map(path_text, paths)))
+    return " and ".join(path_text(path.relative_to(root) if root else path) for path in paths)
 
 
 def _group_option(ties: Sequence[tuple[int, int]], images: Images, files: Files) -> str:

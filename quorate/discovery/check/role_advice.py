@@ -16,7 +16,6 @@ from quorate.discovery.propose.class_answers import class_answers
 from quorate.discovery.propose.columns import divide_alike
 from quorate.discovery.propose.fields import (
     DIGIT,
-    MOST,
     MOST_CLASSES,
     ColumnField,
     Field,
@@ -29,7 +28,7 @@ from quorate.discovery.propose.sheets import shape
 from quorate.discovery.propose.tables import NOT_LABELS
 from quorate.discovery.propose.titles import label_rank
 from quorate.infra.terminal.formatting import counted
-from quorate.schemas.advice import Flag, Wording, advise
+from quorate.schemas.advice import Flag, advise
 
 FEWEST_NAMES = 40
 """Fewer names that repeat are probably views or positions, such as `left`."""
@@ -44,7 +43,6 @@ def role_advice(trial: Trial, files: Files) -> Iterator[Finding]:
     """Warn of roles that may belong to other fields, each with the option that changes it."""
     if trial.images.classes and not files.choices.names_classes:
         yield from _other_classes(trial, files)
-        yield from _unread_with_classes(trial.images, files)
     yield from list(_parts_as_classes(trial.images)) or _unused_split(trial, files)
     yield from list(_with_the_same_counts(trial, files)) or _with_the_same_names(trial.images)
 
@@ -57,23 +55,7 @@ def _parts_as_classes(images: Images) -> Iterator[Finding]:
             flags = advise(
                 "if so, leave its images out with {}, or choose other classes with {}", Flag("exclude"), others
             )
-            cure = Wording(flags, datasets="if so, leave out its items, or give them their classes")
-            yield Finding("part as class", f"the class {name!r} may be a part of a split", option=cure, role="class")
-
-
-def _unread_with_classes(images: Images, files: Files) -> Iterator[Finding]:
-    """Warn if a part of the split is not read, although another field has the same classes for its images."""
-    read, classes = {i for i in files.places(images.paths) if i is not None}, set(images.classes)
-    if "skip" in files.choices.roles or len(read) == len(files.tree.images):
-        return
-    for split in (field for field in files.fields if isinstance(field, PathField) and field.gives_split):
-        unread = [i for i, value in enumerate(split.values) if i not in read and part_named(value)]
-        first, second = (_field_with(classes, places, files.fields) for places in (list(read), unread))
-        if first and second:
-            option = Option(roles={"class": tuple(dict.fromkeys([first.name, second.name])), "split": (split.name,)})
-            text = f"{second.name} has these classes for {counted(len(unread), 'unread image')}"
-            yield Finding("unread part", text, option="to read them, add " + option.advice, role="class")
-            return
+            yield Finding("part as class", f"the class {name!r} may be a part of a split", option=flags, role="class")
 
 
 def _with_the_same_counts(trial: Trial, files: Files) -> Iterator[Finding]:
@@ -89,7 +71,7 @@ def _with_the_same_counts(trial: Trial, files: Files) -> Iterator[Finding]:
         first = seen.setdefault(frozenset(own.items()), owner)
         if first != owner and own.total() >= FEWEST_NAMES and len(set(own.values())) > 1:
             text = f"the owners {first} and {owner} have the same number of images in each class"
-            cure = "if one is a resized or edited copy, leave it out" + Wording(" with " + Flag("exclude"), datasets="")
+            cure = "if one is a resized or edited copy, leave it out with " + Flag("exclude")
             yield Finding("same counts", text, option=cure)
             return
 
@@ -104,20 +86,10 @@ def _with_the_same_names(images: Images) -> Iterator[Finding]:
         shared = [name for name in names if counts[name] > 1 and shape(name).count("0") != 1]
         if 2 * len(shared) > len(names):
             cure = "if they are versions of the same pictures, exclude all but one, or add "
-            option = Wording(cure + Flag("role", {"group": "name"}), datasets="give each image to only one")
+            option = cure + Flag("role", {"group": "name"})
             text = f"several {role} have files with the same names, such as {shared[0]}"
-            text = Wording(text, datasets=f"several {role} have the same images")
             yield Finding("same names", text, option=option, role="group")
             return
-
-
-def _field_with(classes: set[str], places: Sequence[int], fields: Sequence[Field]) -> Field | None:
-    """The first field that has several of these classes, and hardly anything else, for some images."""
-    for field in fields:
-        known = [value for place in places if (value := field.values[place]) in classes]
-        if len(set(known)) > 1 and len(known) >= MOST * len(places):
-            return field
-    return None
 
 
 def _other_classes(trial: Trial, files: Files) -> Iterator[Finding]:
@@ -132,7 +104,7 @@ def _other_classes(trial: Trial, files: Files) -> Iterator[Finding]:
         columns = [own for own in columns if not (are_marks(own.counts) or any(map(DIGIT.search, own.counts)))]
     else:
         return
-    if answers := class_answers(columns, files):
+    if answers := class_answers(columns):
         yield Finding("other classes", text, option="if so, add " + either(answers), role="class")
 
 
@@ -174,7 +146,7 @@ def _unused_split(trial: Trial, files: Files) -> Iterator[Finding]:
         count += sum(tables.values())
         option = Option(roles={"split": (best.name, *tables)})
         text = f"the data give a split of {counted(count, 'image')}"
-        cure = Wording("to keep it, add " + option.advice, datasets="to keep it, give the items the key `split`")
+        cure = "to keep it, add " + option.advice
         yield Finding("unused split", text, option=cure, role="split")
         return
     used = {*trial.data.hold_out, *images.classes, *trial.reading.recipe.classes}
@@ -184,8 +156,7 @@ def _unused_split(trial: Trial, files: Files) -> Iterator[Finding]:
         if value := next((value for value in tests if value not in used), None):
             option = Option(roles={"test": (f"{field.name}={value}",)})
             text = f"the images in the folder {value} are trained on too"
-            text = Wording(text, datasets=f"the items of the owner {value} are trained on too")
-            cure = Wording("exclude it, or test on them with " + option.advice, datasets="pass them as a split `test`")
+            cure = "exclude it, or test on them with " + option.advice
             yield Finding("test folder", text, option=cure, role="split")
             return
 

@@ -10,15 +10,16 @@ from quorate.data.findings import Finding
 from quorate.data.images import Images
 from quorate.data.reading.data_params import data_of
 from quorate.data.reading.part_names import part_named
+from quorate.data.reading.unsure import Unsure
 from quorate.data.splitting.owners import Owners, owners_of, read_images
 from quorate.discovery.check.doubts import doubts_of, dropped
 from quorate.discovery.check.odd_cells import odd_cells
+from quorate.discovery.options import asking
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.groups import count_groups, with_named_groups
 from quorate.discovery.propose.renames import rename_patterns, with_patterns_applied
 from quorate.discovery.reading import Choices, Reading, SplitOfRun
 from quorate.discovery.twins import Twins
-from quorate.schemas.advice import Wording
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
@@ -70,8 +71,7 @@ def try_reading(reading: Reading, files: Files, cache: Path, *, is_site: bool) -
     if not is_site and len(images.classes) < FEWEST_CLASSES[images.objective]:
         where, unreadable = reading.recipe.file or reading.recipe.root, len(images.skipped)
         besides = f", besides {unreadable:,} files that cannot be read" if unreadable else ""
-        subject = Wording(f"{where} has", datasets="the datasets have")
-        raise DataError(subject + f" a single class, {images.classes[0]!r}{besides}: a classifier needs two")
+        raise DataError(f"{where} has a single class, {images.classes[0]!r}{besides}: a classifier needs two")
     if is_site:
         owners, note = owners_of(images, data, seed=0, site="site"), "this site"
     else:
@@ -79,11 +79,14 @@ def try_reading(reading: Reading, files: Files, cache: Path, *, is_site: bool) -
     return Trial(reading, data, images, owners, note, files.choices.split)
 
 
+@asking()
 def read(reading: Reading, cache: Path) -> tuple[Data, Images]:
     """The data of a reading and their images. They skip unreadable files if there are any. Raises DataError."""
     data = reading.huggingface or data_of(reading.recipe)
     try:
         images = read_images(data, cache)
+    except Unsure:
+        raise
     except DataError:
         data = Data(name=data.name, params={**data.params, "on_unreadable": "skip"})
         images = read_images(data, cache)

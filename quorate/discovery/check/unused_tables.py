@@ -1,4 +1,4 @@
-"""Names the tables that a recipe does not read, and those that it should perhaps not read."""
+"""Names the tables that a recipe does not read."""
 
 import os
 from collections.abc import Iterable, Iterator
@@ -14,7 +14,7 @@ from quorate.data.reading.layouts import matching_files
 from quorate.data.reading.old_keys import TableRule
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.tables import table_files
-from quorate.discovery.propose.files import Files, tables_of_other_files
+from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.sheets import shape
 from quorate.discovery.propose.split_lists import unused_lists
 from quorate.discovery.propose.tables import TABLE_NAME, without_side_files
@@ -30,7 +30,7 @@ FEW_ALIKE, MOST_NAMED = 3, 30
 
 
 def table_findings(recipe: Recipe, files: Files) -> Iterator[Finding]:
-    """Name the tables and lists in and beside a folder that give no role, and a used one that lists other files."""
+    """Name the tables and lists in and beside a folder that give no role."""
     if files.is_huggingface:
         return
     used = _used_tables(recipe)
@@ -38,10 +38,6 @@ def table_findings(recipe: Recipe, files: Files) -> Iterator[Finding]:
     long = (sheet.file for family in files.families for sheet in family.sheets if len(sheet.rows) > 5)
     yield from _unused({*_tables_in(files.tree), *files.side_tables, *joined, *long}, used)
     yield from unused_lists(files.tree, used)
-    if used and recipe.root:  # without a root, a table's own files are read
-        texts = [text for table, text in tables_of_other_files(files.columns, files).items() if table in used]
-        for text in texts[:1]:
-            yield Finding("other files", text, "use it only if these images are versions of them")
 
 
 def unused_tables_nearby(recipe: Recipe) -> Iterator[Finding]:

@@ -7,5 +7,5 @@ tables    proposes main tables; `sheets` opens one, `columns` guesses its roles 
 captions  proposes the text files beside the images, and decides between captions and classes
 fields    the fields of paths; `joined_fields` adds those of tables, whose keys `join_search` finds
 roles     lays the `chosen_fields` of `--role` over the best proposal; `layout_roles` fits its layout to them
-search    ranks the proposals; `split_lists`, `renames` and `groups` then complete the best one
+search    ranks the proposals, and asks about `rivals`; `split_lists`, `renames` and `groups` then complete the best one
 """

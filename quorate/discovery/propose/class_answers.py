@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from quorate.data.reading.part_names import parts_within
 from quorate.discovery.options import Answer, Option
 from quorate.discovery.propose.fields import ColumnField, Field
-from quorate.discovery.propose.files import Files, tables_of_other_files
 from quorate.infra.terminal.formatting import plain
 from quorate.schemas.validation_errors import shorten
 
@@ -13,7 +12,7 @@ MOST_ANSWERS, MOST_VALUES, LONGEST_VALUE = 3, 12, 24
 """Fields that are offered, values that are shown of a field, and characters of a value."""
 
 
-def class_answers(fields: Sequence[Field], files: Files) -> list[Answer]:
+def class_answers(fields: Sequence[Field]) -> list[Answer]:
     """Return the options that make the first of these fields the classes."""
     columns = [own for own in fields if isinstance(own, ColumnField)]
     flags = [own for own in columns if own.family and own.title in own.family.flags]
@@ -25,8 +24,7 @@ def class_answers(fields: Sequence[Field], files: Files) -> list[Answer]:
         if field.name in together and len(together) > 1:
             names, gives = ("+".join(together),), "or only one of these"
         if names not in answers and len(answers) < MOST_ANSWERS:
-            tables = tables_of_other_files(used, files)
-            answers[names] = f"{gives}; but {min(tables).name} lists other files" if tables else gives
+            answers[names] = gives
     return [(Option(roles={"class": names}), gives) for names, gives in answers.items()]
 
 

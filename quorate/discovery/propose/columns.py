@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 
-from quorate.data.reading.caption_files import IMAGE, STUDY, are_phrases, are_sentences
+from quorate.data.reading.caption_files import are_phrases, are_sentences
 from quorate.data.reading.cells import (
     ANY_MARK,
     CHOICES,
@@ -21,16 +21,19 @@ from quorate.data.reading.cells import (
     marks_and_gaps_in,
     marks_in,
 )
+from quorate.data.reading.formats.captions import IMAGE, STUDY
 from quorate.data.reading.old_keys import TARGETS
 from quorate.data.reading.part_names import part_named
-from quorate.data.reading.path_patterns import Fields
+from quorate.data.reading.path_patterns import Fields, literal
 from quorate.data.reading.rows import FEW_DISPUTED
 from quorate.data.reading.selection_column import says_how_chosen
+from quorate.data.reading.stored_hashes import BOOKKEEPING
 from quorate.data.reading.tables import ANNOTATOR, caption_series, column_indices, is_group_name, plain
 from quorate.data.selection import GROUP_COLUMN, SELECTION_COLUMN
 from quorate.discovery.options import Answer, Option, Question
+from quorate.discovery.propose.rivals import has_classes, label_names, rival_columns
 from quorate.discovery.propose.sheets import Sheet, sample, unsaved_formulas
-from quorate.discovery.propose.titles import Fit, Title, label_rank, title_of, title_words
+from quorate.discovery.propose.titles import Title, label_rank, title_of, title_words
 from quorate.schemas.advice import Flag
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
@@ -67,15 +70,24 @@ class Columns:
     """The roles of the columns of a sheet, as indices. chosen: those that the user has named. Raises DataError.
 
     classes: the column that the user has chosen for one label or several, or the columns with 0 or 1 for each class.
-    flags: such columns, even if there is only one.
+    flags: such columns, even if there is only one. known: the classes, if they are settled already.
     unlabelled: the number of rows without a label, which `whole` has and `sheet` has not.
     """
 
     def __init__(
-        self, sheet: Sheet, chosen: Mapping[str, str | None], classes: Sequence[str] = (), *, flags: Sequence[str] = ()
+        self,
+        sheet: Sheet,
+        chosen: Mapping[str, str | None],
+        classes: Sequence[str] = (),
+        *,
+        flags: Sequence[str] = (),
+        known: Sequence[str] = (),
     ) -> None:
+        self._known = frozenset[str]().union(*map(label_names, known))
         self.whole = self.sheet = sheet
         self.unlabelled = 0
+        if sheet.export and sheet.export.label in sheet.header and not (classes or flags or chosen.keys() & TARGETS):
+            classes = [sheet.export.label]
         self._chosen_flags = [*flags, *(name for name in classes if name in sheet.header and classes[1:])]
         if len(classes) == 1:
             chosen = {**chosen, self._kind_of_target(sheet.index_of(classes[0])): classes[0]}
@@ -164,25 +176,44 @@ class Columns:
     def candidates(self) -> list[int]:
         """The unused columns that could hold classes. Those with very many values come last."""
         found = [i for i in self._free if 2 <= self._distinct(i) <= max(2, len(self.sheet.rows) // 2)]
-        return sorted(found, key=lambda i: (self._title(i).fit, self._distinct(i) > _MANY_VALUES))
+        return sorted(found, key=lambda i: (not self._title(i).names_labels, self._distinct(i) > _MANY_VALUES))
 
-    def rivals(self, role: str) -> list[int]:
-        """The other columns whose titles fit `client` or the labels as well as the guessed one, but which disagree.
+    @property
+    def is_review(self) -> bool:
+        """Whether `quorate review` has written the table."""
+        return "suspicion" in self.sheet.header
 
-        Beside a weak title, any column may have the labels. A column with many rare values is no rival.
-        """
-        if (column := self.roles.get(role)) is None or self._chosen.keys() & (TARGETS if role in TARGETS else {role}):
+    @property
+    def is_titled(self) -> bool:
+        """Whether a title or a format says which column has the labels."""
+        return self.target is not None and bool(self.sheet.export or self._title(self.target).names_labels)
+
+    def other_owners(self) -> list[int]:
+        """The other columns whose titles name owners as the guessed one does, but which disagree."""
+        if "client" not in self.roles or "client" in self._chosen:
             return []
-        if plain(self.sheet.header[self.sheet.path]) == "path" and self._title(column).names[0] == role:
-            return []  # the short form of an experiment reads just this column
-        fitting = self.candidates
-        if role == "client":
-            fitting = [i for i in fitting if self._fits(role, i)]
-        elif self._title(column).fit != Fit.WEAK:
-            fitting = self._named_labels(column)
-        values = self.sheet.values(column)
-        usable = (i for i in fitting if i in self.candidates and self._distinct(i) <= max(_FEW_VALUES, len(values) / 5))
-        return [i for i in usable if not divide_alike(self.sheet.values(i), values)]
+        owners = self.sheet.values(self.roles["client"])
+        fitting = (i for i in self.candidates if self._fits("client", i))
+        return [i for i in fitting if not divide_alike(self.sheet.values(i), owners)]
+
+    def _doubt_about_labels(self) -> DataError | None:
+        """Asks unless the user has named their column, if a model has filled it or another one disagrees."""
+        column = self.roles.get("label", self.roles.get("labels"))
+        if column is None or self._chosen.keys() & TARGETS or self.is_review:
+            return None
+        sheet, role = self.whole, "label" if "label" in self.roles else "labels"
+        rivals = rival_columns(sheet, column, self._free, self._known)[: MOST_OPTIONS - 1]
+        answers = [self.answer(role, own) for own in (column, *rivals)]
+        if self._title(column).is_of_a_model or {"class", "probability"} <= set(sheet.header[column:]):
+            message = f"{sheet.file}: the column {sheet.header[column]!r} seems to hold the answers of a model"
+            without = Option(exclude=(literal(sheet.file.name),)), "if the table lies among class folders"
+            return Question(message, [*answers[1:], (answers[0][0], "if you have checked them"), without])
+        titles = " and ".join(repr(sheet.header[own]) for own in (column, *rivals))
+        return (
+            Question(f"{sheet.file}: the columns {titles} may have the classes, but disagree", answers)
+            if rivals
+            else None
+        )
 
     def answer(self, role: str, column: int) -> Answer:
         """The option that gives a column a role, with its group and some of its values."""
@@ -257,7 +288,7 @@ class Columns:
             answers = [(Option(columns={"path": sheet.header[i]}), "") for i in (sheet.path, sheet.rival)]
             return Question(f"{sheet.file}: which column names the images?", answers)
         if self.labels:
-            return None
+            return self._doubt_about_labels()
         if error := unsaved_formulas(sheet.file, sheet.rows):
             return error
         message = f"{sheet.file}: which column has the classes?"
@@ -281,13 +312,13 @@ class Columns:
     @property
     def _free(self) -> list[int]:
         taken = {*self.roles.values(), self.selection}
-        return [i for i, name in enumerate(self.sheet.header) if name and i not in taken]
+        return [i for i, name in enumerate(self.sheet.header) if name not in ("", *BOOKKEEPING) and i not in taken]
 
     def _flags_among(self, columns: Sequence[int]) -> list[str]:
         """The titles of those columns that have 0 or 1 for a label, or marks. A group such as `Findings` has all."""
         sheet = self.whole
         named = [i for i in columns if sheet.has_header and plain(sheet.header[i]) not in NO_LABEL_NAMES]
-        grouped = self._flag_columns([i for i in named if Title(self._title(i).group).fit < Fit.WEAK])
+        grouped = self._flag_columns([i for i in named if label_rank(self._title(i).group)])
         return [sheet.header[i] for i in (grouped if len(grouped) > 1 else self._flag_columns(named))]
 
     def _flag_columns(self, columns: Sequence[int]) -> list[int]:
@@ -343,6 +374,8 @@ class Columns:
     def _guess_target(self) -> dict[str, int]:
         """The column with labels or captions, if the names or the values leave no doubt."""
         named = [i for i in self._named_labels() if not self._has_reports(i)]
+        if self._known and not any(map(self._distinct, named)):
+            named = [i for i in self._free if has_classes(self.sheet.values(i), self._known)] or named
         captions = [i for i in self._free if plain(self.sheet.header[i]) in CAPTION_NAMES]
         if captions and not named:
             return {"caption": captions[0]}
@@ -355,28 +388,25 @@ class Columns:
         column = (named or self.candidates)[0]
         return {"labels": column} if self._has_several_labels(column) else {"label": self._in_words(column)}
 
-    def _named_labels(self, *taken: int) -> list[int]:
-        """Of the free columns and these, those whose titles suit the labels best, the likeliest first."""
-        titles = {i: title for i in (*taken, *self._free) if (title := self._title(i)).fit < Fit.DOUBTFUL}
-        for_one_class, candidates = self._for_one_class(titles), [*taken, *self.candidates]
-        ranks = {i: label_rank(title.own) for i, title in titles.items() if i not in for_one_class}
-        groups = {titles[i].group for i, rank in ranks.items() if rank}
-        # A column without a fitting title of its own only counts if no other in its group has one.
-        named = [i for i, rank in ranks.items() if rank or (i in candidates and titles[i].group not in groups)]
-        best = min((titles[i].fit for i in named), default=None)
-        return sorted((i for i in named if titles[i].fit == best), key=lambda i: (not ranks[i], ranks[i]))
+    def _named_labels(self) -> list[int]:
+        """The free columns whose titles name labels, the likeliest first. Empty ones and a model's come last."""
+        titles = {i: title for i in self._free if (title := self._title(i)).names_labels}
+        for_one_class = self._for_one_class(titles)
+
+        def rank(i: int) -> tuple[bool, bool, tuple[int, int]]:
+            return not self._distinct(i), titles[i].is_of_a_model, label_rank(titles[i].own) or (len(titles), 0)
+
+        return sorted((i for i in titles if i not in for_one_class), key=rank)
 
     def _for_one_class(self, titles: Mapping[int, Title]) -> list[int]:
-        """Of some columns that are called like labels, those that are one class each, as `No Finding` is."""
+        """Of some columns that are called like labels, those that are one class each: `No Finding`, `class_cat`."""
         may_be_flags = any(are_flags(self.whole.values(i), {*FLAGS, *ANY_MARK}) for i in titles)
         flags = self._flags_among(self._free) if may_be_flags else []
         found = [i for i in titles if self.sheet.header[i] in flags and len(flags) > 1]
-        if any(NO_FINDING.fullmatch(plain(title.own)) for title in titles.values()):
-            return found
-        qualified = [i for i in found if Title(titles[i].own).fit != Fit.EXACT]
+        has_no_finding = any(NO_FINDING.fullmatch(plain(title.own)) for title in titles.values())
         are_marks = mark_one_each([self.whole.values(self.whole.index_of(name)) for name in flags])
-        are_classes = any(titles[i].group for i in qualified) or self._give_one_class(qualified)
-        return found if are_marks else qualified if are_classes and len(qualified) > 1 else []
+        are_grouped = len(found) > 1 and all(titles[i].group for i in found)
+        return found if has_no_finding or are_marks or are_grouped or self._give_one_class(found) else []
 
     def _kind_of_target(self, column: int) -> str:
         if plain(self.sheet.header[column]) in CAPTION_NAMES:
@@ -386,6 +416,8 @@ class Columns:
     def _has_several_labels(self, column: int) -> bool:
         """Whether cells list several labels, or one annotator has given more than a few images different ones."""
         sheet, cells = self.sheet, self.sheet.values(column)
+        if sheet.export and sheet.export.has_several_labels and sheet.header[column] == sheet.export.label:
+            return True
         is_plural = plain(sheet.header[column]).endswith("labels")
         if self.selection is not None and not is_plural:
             return False

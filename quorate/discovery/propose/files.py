@@ -20,7 +20,6 @@ from quorate.discovery.propose.huggingface import is_huggingface
 from quorate.discovery.propose.joined_fields import JoinedFields
 from quorate.discovery.propose.listed_columns import listed_columns
 from quorate.discovery.propose.masks import find_masks, masks_among
-from quorate.discovery.propose.table_rows import other_file
 from quorate.discovery.propose.tables import JOINED_NAME, TABLE_NAME, Family, TableSearch, tables_among
 from quorate.discovery.reading import Choices
 from quorate.infra.disk.file_status import exists, is_dir, is_file
@@ -63,7 +62,11 @@ class Files:
         if choices.root and not self.is_table:
             hint = advise("leave out {}, which says where a table's images are", Flag("root"))
             raise DataError(f"{source} is no table", hint=hint)
-        listing = _listed(source, self.is_table, replace(choices, columns={}, classes={}, roles={}, unknown_labels={}))
+        listing = _listed(
+            source,
+            self.is_table,
+            Choices(choices.layout, choices.exclude, root=choices.root, encoding=choices.encoding),
+        )
         self.tree, self.masks, self.masked = listing.tree, listing.masks, listing.masked
         self.is_huggingface = listing.is_huggingface
         self.tables = TableSearch(self.tree, choices, listing.index)
@@ -137,17 +140,3 @@ class Files:
     @cached_property
     def _places(self) -> dict[str, int]:
         return {path: place for place, path in enumerate(self.tree.images)}
-
-
-def tables_of_other_files(fields: Iterable[Field], files: Files) -> dict[Path, str]:
-    """Those tables of some fields that list other files, each with a sentence that says so.
-
-    The images may be resized versions of those files, so such a table can still be chosen.
-    """
-    families = {own.table: own.family for own in fields if isinstance(own, ColumnField) and own.family}
-    return {
-        sheet.file: f"{sheet.file.name} lists other files with the same names, such as {example}"
-        for family in families.values()
-        for sheet in family.sheets
-        if (example := other_file(sheet, files.tables.index))
-    }

@@ -1,12 +1,10 @@
-"""Readings in which folders or file names give the classes."""
+"""Readings in which folders give the classes."""
 
-import os
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
-from pathlib import PurePosixPath
 
 from quorate.data.images import NO_DOMAIN
 from quorate.data.multimaps import lists_by_key
@@ -14,24 +12,13 @@ from quorate.data.reading.field_values import find_images
 from quorate.data.reading.file_tree import FileTree
 from quorate.data.reading.layouts import FoundImages, match_layout
 from quorate.data.reading.part_names import part_named
-from quorate.data.reading.path_patterns import PathPattern, class_name, literal
+from quorate.data.reading.path_patterns import PathPattern, class_name
 from quorate.data.reading.recipe import Recipe
-from quorate.discovery.propose.columns import divide_alike
 from quorate.discovery.propose.levels import STORAGE, Level, layout_of, levels_of, role
 from quorate.discovery.propose.table_rows import parts_in
 from quorate.discovery.reading import Reading
 from quorate.schemas.errors import DataError
 
-NAME_PATTERNS = (
-    "{class}_*",
-    "{class}-*",
-    "{class}.*.*",
-    "{class} *",
-    "{class}{number}.*",
-    "{class}_*_*",
-    "*_{class}.*",
-)
-CAMERA_NAMES = re.compile(r"img|image|dscn?|dscf|pxl|photo|pic|frame|scan|screenshot|train|test|val|left|right", re.I)
 ILLUSTRATIONS = re.compile(
     r"(.*/)?(docs?|fig(ure)?s|assets|plots|results|demo|examples|static|media)/.*", re.IGNORECASE
 )
@@ -42,9 +29,6 @@ SMALL_SHARE = 0.05
 PER_PARENT = 3
 """From this number on, numbered folders that occur under one name only are patients or parts."""
 
-LOST = 0.2
-"""If a layout leaves out more than this share of the images, those that take all depths are shown too."""
-
 
 def folder_readings(tree: FileTree) -> list[Reading]:
     """The plausible layouts of the images in a tree."""
@@ -53,30 +37,20 @@ def folder_readings(tree: FileTree) -> list[Reading]:
         paths = tree.images
     by_depth = lists_by_key((path.count("/"), path) for path in paths)
     sets = [own for own in by_depth.values() if len(own) >= SMALL_SHARE * len(paths)]
-    layouts = (layout for own in sets for layout in _layouts(levels_of(tree.root, own), own))
+    layouts = (layout for own in sets for layout in _layouts(levels_of(tree.root, own)))
     return [_widened(reading_of(tree, [text], score), tree) for text, score in layouts]
-
-
-def readings_of_all_depths(best: Reading, tree: FileTree) -> list[Reading]:
-    """Readings for classes at uneven depths, such as `ok/` beside `defect/crack/`, if the best one loses many."""
-    if best.images >= (1 - LOST) * len(tree.images) or "split" in best.recipe.placeholders:
-        return []
-    wrapper = os.path.commonpath([PurePosixPath(path).parent for path in tree.images])
-    if any("train" in map(part_named, text.split("/")) for text in best.layout):
-        return []  # what lies beside the training images is no class
-    texts = (f"{literal(wrapper)}/{text}".removeprefix("/") for text in ("{class}/**", "**/{class}/*"))
-    found = (reading_of(tree, [text]) for text in texts if any(map(PathPattern(text).match, tree.images)))
-    return [reading for reading in found if reading.images > best.images and not any(map(part_named, reading.classes))]
 
 
 def reading_of(tree: FileTree, layout: Sequence[str], score: float = 0.0) -> Reading:
     """What a layout finds. Raises DataError if that is nothing."""
     matched = match_layout(tree, layout)
     matches = matched.values()
+    labels = {path: class_name(fields) for path, fields in matched.items()}
     return Reading(
         recipe=Recipe(root=tree.root, layout=tuple(layout)),
         images=len(matches),
-        classes=Counter(map(class_name, matches)),
+        classes=Counter(labels.values()),
+        labels=labels,
         owners=tuple(sorted({fields["owner"] for fields in matches if "owner" in fields})),
         score=score,
         dropped=[path for path in tree.images if path not in matched and not is_unlabelled_test(path)],
@@ -114,7 +88,7 @@ def _labels(found: FoundImages) -> dict[str, str]:
     return {path: class_name(fields) for path, fields in found.images.items()}
 
 
-def _layouts(levels: Sequence[Level], paths: Sequence[str]) -> Iterator[tuple[str, float]]:
+def _layouts(levels: Sequence[Level]) -> Iterator[tuple[str, float]]:
     """Layouts for paths that are equally deep, with their scores: one for each place where the class may be."""
     free = {i: level for i, level in enumerate(levels) if level.pattern is None}
     for i, level in free.items():
@@ -125,10 +99,6 @@ def _layouts(levels: Sequence[Level], paths: Sequence[str]) -> Iterator[tuple[st
         yield layout_of(levels, roles), score
         for j in (j for j in free if roles[j] == "owner" and free[j].has_digits and not free[j].names_owners):
             yield layout_of(levels, roles | {j: "group"}), score - 0.05
-    if named := _class_in_name(paths):
-        pattern, words = named
-        if not any(divide_alike(other.names, words) for other in free.values()):
-            yield layout_of(levels, {j: role(other, None) for j, other in free.items()}, pattern), -0.5 * bool(free)
 
 
 def _class_score(level: Level, above: Sequence[Level]) -> float:
@@ -142,19 +112,6 @@ def _class_score(level: Level, above: Sequence[Level]) -> float:
     return -3.0 * (level.names_owners or only_stores) - 2.0 * are_groups - ("test" in map(part_named, level.distinct))
 
 
-def _class_in_name(paths: Sequence[str]) -> tuple[str, list[str]] | None:
-    """The pattern by which nearly all file names begin or end with one of a few words, and the word of each."""
-    names = [path.rpartition("/")[2] for path in paths]
-    for text in NAME_PATTERNS:
-        pattern = PathPattern(text)
-        found = [(pattern.match(name) or {}).get("class", "") for name in names]
-        words = set(found) - {""}
-        is_few = 2 <= len(words) <= len(names) / 3 and found.count("") <= SMALL_SHARE * len(names)
-        if is_few and all(re.fullmatch(r"[^\W\d_]\D*[^\W\d_]", w) and not CAMERA_NAMES.fullmatch(w) for w in words):
-            return text, found
-    return None
-
-
 def _widened(reading: Reading, tree: FileTree) -> Reading:
     """The reading with `**` where that adds images of the same classes, because some lie a level deeper."""
     if reading.images == len(tree.images):
@@ -165,14 +122,5 @@ def _widened(reading: Reading, tree: FileTree) -> Reading:
         texts.append(f"{{owner}}/**/{{class}}/{name}")
     wider = (reading_of(tree, [text]) for text in texts if any(map(PathPattern(text).match, tree.images)))
     same = [r for r in wider if r.classes.keys() == reading.classes.keys()]
-    best = max([reading, *same, *_at_any_depth(reading, tree)], key=lambda r: r.images)
+    best = max([reading, *same], key=lambda r: r.images)
     return replace(best, score=reading.score)
-
-
-def _at_any_depth(reading: Reading, tree: FileTree) -> Iterator[Reading]:
-    """Within the parts of a split, only some classes may have a folder above them: `apple/gala` beside `banana`."""
-    before, unused, name = reading.layout[0].rpartition("/*/{class}/")
-    if unused and "{split}" in before and "/" not in name:
-        wider = reading_of(tree, [f"{before}/**/{{class}}/{name}"])
-        if reading.images < (1 - LOST) * wider.images:
-            yield wider

@@ -3,10 +3,12 @@
 import os
 from pathlib import Path
 
-from quorate.data.reading.caption_files import caption_table
+from quorate.data.reading.document import open_document
 from quorate.data.reading.file_tree import FileTree
+from quorate.data.reading.formats import named_table
 from quorate.data.reading.layouts import matching_files
 from quorate.data.reading.other_sources import refuse_url
+from quorate.data.reading.stored_hashes import HASH_COLUMN
 from quorate.data.reading.table_paths import TablePaths
 from quorate.discovery.propose.sheets import unsaved_formulas
 from quorate.discovery.propose.tables import Family, TableSearch
@@ -24,10 +26,12 @@ def images_folder(source: Path, encoding: str | None) -> Path:
         raise DataError(f"{first} is a file of Hugging Face", hint="name its folder")
     if image_files.is_image(first):
         raise DataError(f"{first} is an image", hint="name the folder with all images, or a table of labels")
-    if first.parent.name == "annotations" and caption_table(first):  # COCO keeps the images beside this folder
+    if first.parent.name == "annotations" and named_table(first, encoding):  # COCO keeps the images beside this folder
         return first.parent.parent
     folders = [file.parent for file in (first, *others)] if others else _folders_in(first, encoding)
-    return Path(os.path.commonpath(folders or [first.parent]))
+    around = Path(os.path.commonpath(folders or [first.parent]))
+    has_hashes = HASH_COLUMN in open_document(first, encoding).titles  # its other images may have moved
+    return first.parent if has_hashes and around.is_relative_to(first.parent) else around
 
 
 def table_family(source: Path, search: TableSearch) -> Family:
@@ -47,21 +51,21 @@ def _folders_in(file: Path, encoding: str | None) -> list[Path]:
     def is_image(cell: str) -> bool:
         return bool(cell) and image_files.is_image(paths.find(cell))
 
-    captions = caption_table(file)
-    table = captions or open_table(file, lambda cells: any(map(is_image, cells)), encoding, separators=WITH_SPACES)
-    rows = [cells for _, cells in table.rows(2 if captions else table.top)]
+    named = named_table(file, encoding)
+    table = named or open_table(file, lambda cells: any(map(is_image, cells)), encoding, separators=WITH_SPACES)
+    rows = [cells for _, cells in table.rows(2 if named else table.top)]
     column = next((i for cells in rows[:1] for i, cell in enumerate(cells) if is_image(cell)), None)
     if column is None:
         return []
-    named = (cell for cells in rows for cell in cells[column : column + 1] if cell)
-    by_folder = {cell.replace("\\", "/").rpartition("/")[0]: cell for cell in named}
+    texts = (cell for cells in rows for cell in cells[column : column + 1] if cell)
+    by_folder = {cell.replace("\\", "/").rpartition("/")[0]: cell for cell in texts}
     folders = {paths.find(cell).parent for cell in by_folder.values()}
     return [folder for folder in folders if os.path.isdir(folder)]
 
 
 def _without_images(file: Path, tree: FileTree, choices: Choices) -> DataError:
     """The error for a table whose images were not found. Raises DataError if they are at a URL."""
-    rows = list((caption_table(file) or open_table(file, len, choices.encoding)).rows())
+    rows = list((named_table(file, choices.encoding) or open_table(file, len, choices.encoding)).rows())
     for number, cells in rows:
         for cell in cells:
             if "://" in cell and not choices.root:

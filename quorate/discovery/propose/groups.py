@@ -7,19 +7,19 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from quorate.data.findings import Finding
 from quorate.data.images import Images
 from quorate.data.reading.cells import id_key
 from quorate.data.reading.group_rules import NamePattern, joined
 from quorate.data.reading.join import key_of
 from quorate.data.reading.name_words import stem, words
+from quorate.data.reading.table_paths import TablePaths
 from quorate.data.reading.tables import is_group_name
-from quorate.discovery.options import Option
 from quorate.discovery.propose.fields import UNIQUE, ColumnField
-from quorate.discovery.propose.files import Files, tables_of_other_files
+from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.levels import VERSIONS
 from quorate.discovery.propose.sheets import sample
 from quorate.discovery.reading import Reading
+from quorate.discovery.twins import are_same
 
 SUBJECT = re.compile(r"(patient|pat|pt|case|subject|subj|sub|video|vid|clip|slide|specimen|lesion)( id)? \d+")
 """The key of a group that says what it is."""
@@ -51,12 +51,7 @@ def with_named_groups(reading: Reading, images: Images, files: Files) -> Reading
     for column in sorted(columns, key=lambda own: count_groups(own.values)):
         ids = ["" if place is None else id_key(column.values[place]) for place in files.places(images.paths)]
         named = [key_of(path.name) for path, own in zip(images.paths, ids, strict=True) if own]
-        if not (wider := _widened(images, ids)) or _fits_by_chance(column, named):
-            continue
-        if tables_of_other_files([column], files):
-            text = f"{column.source.table} has groups for other files with the same names"
-            fix = f"if these images are versions of them, add {Option(roles={'group': (str(column.source),)})}"
-            reading = reading.with_findings(Finding("other files", text, fix, role="group"))
+        if not (wider := _widened(images, ids)) or _fits_by_chance(column, named) or _lists_others(column, files):
             continue
         recipe = reading.recipe.with_role("group", *reading.recipe.roles.get("group", ()), column.source)
         reading, images = replace(reading, recipe=files.joined.with_tables(recipe)), wider
@@ -85,6 +80,16 @@ def _fits_by_chance(column: ColumnField, names: Sequence[str]) -> bool:
         sheet = column.family.sheets[0]
         return sheet.values(sheet.path)[0].isdecimal()
     return "".join(names).replace(" ", "").isdecimal()
+
+
+def _lists_others(column: ColumnField, files: Files) -> bool:
+    """Whether the paths in a table lead to other pictures, which only share their names with the images."""
+    if not column.family:
+        return False
+    sheet, index = column.family.sheets[0], files.tables.index
+    cells = [cell for cell in sample(sheet.values(sheet.path)) if cell and index.named(cell)]
+    pairs = ((TablePaths(sheet.file.parent).find(cell), index.root / index.named(cell)[0]) for cell in cells)
+    return 2 * sum(os.path.isfile(listed) and not are_same(listed, image) for listed, image in pairs) > len(cells)
 
 
 def _widened(images: Images, keys: Sequence[str]) -> Images | None:

@@ -2,49 +2,34 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from importlib.util import find_spec
 from pathlib import Path
 
 from quorate.data.datasets.huggingface import HuggingFace
 from quorate.data.findings import note
-from quorate.data.reading.caption_files import caption_table
 from quorate.data.reading.file_tree import FileTree
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.tables import is_group_name, plain
+from quorate.discovery.options import Option, Question
 from quorate.discovery.propose.columns import CAPTION_NAMES, ROLE_NAMES, likely_captions
 from quorate.discovery.propose.titles import label_rank
 from quorate.discovery.reading import COLUMN_OF, Choices, Reading
-from quorate.infra.formats.tables import open_table
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
 from quorate.schemas.validation_errors import suggestion
 
 PACKED = re.compile(r".*\.(parquet|arrow)")
-METADATA = re.compile(r"([^/]+/)?metadata\.(csv|jsonl|parquet)")
+METADATA = re.compile(r"([^/]+/)?metadata\.parquet")
 
 
 def is_huggingface(tree: FileTree) -> bool:
-    """Whether the images are packed into its files, or described by its `metadata` files.
-
-    Without the library, a metadata.csv is read like any other table, and so is a metadata.jsonl with captions.
-    """
-    if not tree.images:
-        return any(map(PACKED.fullmatch, tree.others))
-    files = [tree.root / path for path in tree.others if METADATA.fullmatch(path)]
-    if not (files and all(file.suffix == ".parquet" or _has_file_names(file) for file in files)):
-        return False
-    return find_spec("datasets") is not None or not all(file.suffix == ".csv" or caption_table(file) for file in files)
+    """Whether the images are packed into its files, or described by a `metadata.parquet`."""
+    return any(map((METADATA if tree.images else PACKED).fullmatch, tree.others))
 
 
 def huggingface_reading(tree: FileTree, choices: Choices, cache: Path) -> Reading:
     """All splits, with the columns whose names or types fit. Raises DataError; ConfigError without the library."""
-    try:
-        types = HuggingFace(HuggingFace.Params(folder=tree.root, split=None)).column_types(cache)
-    except DataError:
-        for path in (own for own in tree.others if own.endswith("metadata.jsonl")):
-            open_table(tree.root / path, len)  # unlike the library, this names the file and its broken line
-        raise
+    types = HuggingFace(HuggingFace.Params(folder=tree.root, split=None)).column_types(cache)
     chosen = {**choices.columns, **_columns_of(choices.roles, types)}
     others = [name for name, kind in types.items() if kind != "Image" and name not in chosen.values()]
     columns = {
@@ -82,8 +67,12 @@ def _columns_of(roles: Mapping[str, Sequence[str]], types: Mapping[str, str]) ->
 def _target(types: dict[str, str], folder: Path) -> dict[str, str]:
     """The column with labels or captions. Raises DataError."""
     named = sorted(filter(label_rank, types), key=lambda name: label_rank(name) or ())
-    if labels := named or [name for name, kind in types.items() if kind == "ClassLabel"]:
-        return {"label" if types[labels[0]] in ("Value", "ClassLabel") else "labels": labels[0]}
+    names = named or [name for name, kind in types.items() if kind == "ClassLabel"]
+    labels = [{"label" if types[name] in ("Value", "ClassLabel") else "labels": name} for name in names]
+    if labels[1:]:
+        raise Question(f"{folder}: which column has the classes?", [(Option(columns=own), "") for own in labels])
+    if labels:
+        return labels[0]
     if captions := [name for name in types if plain(name) in CAPTION_NAMES] or likely_captions(types):
         return {"caption": captions[0]}
     hint = (
@@ -92,11 +81,3 @@ def _target(types: dict[str, str], folder: Path) -> dict[str, str]:
         else "it has none besides the images"
     )
     raise DataError(f"{folder}: which column has the classes?", hint=hint)
-
-
-def _has_file_names(file: Path) -> bool:
-    try:
-        with file.open("rb") as table:
-            return bool(re.search(rb'(^|[,"])file_name([,"]|\s*$)', table.readline(65_536)))
-    except OSError:
-        return False

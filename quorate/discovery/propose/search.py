@@ -1,4 +1,4 @@
-"""Finds the reading of a folder or a table that the user has chosen, or else the likely ones."""
+"""Finds the reading of a folder or a table that the user has chosen, or else the likeliest."""
 
 import re
 from collections.abc import Sequence
@@ -12,7 +12,9 @@ from quorate.data.reading.layouts import refuse_without_images
 from quorate.data.reading.other_sources import other_source
 from quorate.data.reading.part_names import part_named, parts_of
 from quorate.data.reading.path_fields import FILE_NAME, Place
-from quorate.data.reading.path_patterns import PathPattern, literal, placeholders_in
+from quorate.data.reading.path_patterns import literal, placeholders_in
+from quorate.data.reading.recipe import Recipe
+from quorate.data.reading.tables import Join
 from quorate.discovery.options import Answer, Option, Question
 from quorate.discovery.propose.captions import classes_or_captions, readings_beside, text_files_hint
 from quorate.discovery.propose.class_answers import class_answers
@@ -21,7 +23,6 @@ from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.folders import (
     folder_readings,
     reading_of,
-    readings_of_all_depths,
     without_usual_layout,
 )
 from quorate.discovery.propose.huggingface import huggingface_reading
@@ -29,20 +30,20 @@ from quorate.discovery.propose.layout_roles import commonest_layout
 from quorate.discovery.propose.levels import Level
 from quorate.discovery.propose.masks import masks_among
 from quorate.discovery.propose.renames import rename_patterns
+from quorate.discovery.propose.rivals import refuse_contradiction, refuse_similar_names
 from quorate.discovery.propose.roles import Roles
 from quorate.discovery.propose.split_lists import with_lists
-from quorate.discovery.propose.tables import JSON_NAME, tables_among
+from quorate.discovery.propose.tables import JSON_NAME, LABELLING, tables_among
 from quorate.discovery.reading import Reading
 from quorate.infra.terminal.formatting import listed
 from quorate.schemas.advice import Flag, advise, joined
 from quorate.schemas.errors import DataError
-from quorate.schemas.names import separator_variants
 
 COVERAGE = 4.0
 """What it adds to the score of a reading to have as many images as the largest one."""
 
 NEAR = 1.5
-"""Layouts whose score is at most this much below the best count as other readings. Tables always do."""
+"""A reading with a score this far below 0 does not stand in for a table that cannot be read."""
 
 MOST_OTHERS = 3
 
@@ -55,32 +56,28 @@ LAYOUT_HINT = advise(
     Flag("role", {"class": "FIELD"}),
 )
 
-_UNLABELLED = re.compile(r"(un|not?[ _-]?)(label+(ed|s)?|sorted|classified|annotated)([ _-]?(images|data))?", re.I)
-"""The name of a folder whose images have no class yet."""
+_UNLABELLED = re.compile(r"_?unlabell?ed([ _-]?(images|data))?", re.IGNORECASE)
+"""The name of a folder whose images have no class. The reader asks about similar ones, such as `unsorted`."""
 
 
-def readings_of(files: Files, cache: Path) -> list[Reading]:
-    """The likeliest reading of a folder or a table, and then others. Raises DataError, ConfigError.
-
-    If the user has given fields their roles, there is only one.
-    """
+def best_reading(files: Files, cache: Path) -> Reading:
+    """Return the reading of a folder or a table. Raises DataError, ConfigError, Question."""
     choices = files.choices
     if files.is_huggingface:
         if choices.classes:
             raise DataError(f"{files.source} is a data set of Hugging Face, whose classes cannot be renamed")
-        return [huggingface_reading(files.tree, choices, cache)]
-    found = [_chosen(files)] if choices.roles else _preselected(files)
-    if found[0].question:
-        raise found[0].question
+        return huggingface_reading(files.tree, choices, cache)
+    reading = _chosen(files) if choices.roles else _preselected(files)
+    if reading.question:
+        raise reading.question
+    refuse_similar_names([name for name, _ in reading.classes.most_common()], choices)
     masks = f"taken for masks: {len(files.masked):,} files ({', '.join(files.masks[:MOST_OTHERS])})"
     notes = [note("masks", masks)] if files.masks else []
-    found = [_excluding(own, [*choices.exclude, *files.masks], notes) for own in found]
-    finished = 1 if found[0].is_folder else 2  # the second may take the place of a broken table
-    return [_finished(reading, files) for reading in found[:finished]] + found[finished : 2 * MOST_OTHERS]
+    return _finished(_excluding(reading, [*choices.exclude, *files.masks], notes), files)
 
 
-def _preselected(files: Files) -> list[Reading]:
-    return [files.tables.reading(*files.families[0])] if files.is_table else _in_folder(files)
+def _preselected(files: Files) -> Reading:
+    return files.tables.reading(*files.families[0]) if files.is_table else _in_folder(files)
 
 
 def _chosen(files: Files) -> Reading:
@@ -90,7 +87,7 @@ def _chosen(files: Files) -> Reading:
     elif "caption" in files.choices.roles:
         raise DataError(f"{files.source} is a table", hint="for captions beside the images, name their folder")
     try:
-        best: Reading | None = _preselected(files)[0]
+        best: Reading | None = _preselected(files)
     except DataError:
         if "class" not in files.choices.roles:
             raise
@@ -125,13 +122,22 @@ def _excluding(reading: Reading, patterns: list[str], findings: list[Finding]) -
 def _finished(reading: Reading, files: Files) -> Reading:
     """The reading as it would be written down."""
     choices = files.choices
+    reading = reading.with_recipe(match=choices.match, keep=choices.keep, drop=choices.drop)
+    if choices.match != "name":
+        reading = reading.with_recipe(tables=_with_own_extensions(reading.recipe))
     if not choices.names_split:
         reading = with_lists(reading, files.tree)
     if reading.is_folder and reading.recipe.target == "class" and not (choices.layout or choices.roles):
         reading = without_usual_layout(reading)
-    reading, patterns = _with_one_spelling(reading), rename_patterns(choices.classes, reading.classes)
+    patterns = rename_patterns(choices.classes, reading.classes)
     exact = {old: new for old, new in choices.classes.items() if old not in patterns}
-    return reading.with_recipe(classes={**reading.recipe.classes, **exact}, unknown_labels=choices.unknown_labels)
+    return reading.with_recipe(classes=exact, unknown_labels=choices.unknown_labels)
+
+
+def _with_own_extensions(recipe: Recipe) -> dict[str, Join]:
+    """The tables, of which those with labels take no `7.png` for `7.dcm`."""
+    exact = {name: recipe.tables[name].model_copy(update={"any_extension": False}) for name in recipe.label_tables}
+    return {**recipe.tables, **exact}
 
 
 def _by_folders(tree: FileTree, layout: Sequence[str] = ()) -> list[Reading]:
@@ -151,26 +157,17 @@ def _by_folders(tree: FileTree, layout: Sequence[str] = ()) -> list[Reading]:
 def _layouts(tree: FileTree, layout: Sequence[str]) -> list[Reading]:
     if not layout:
         return folder_readings(tree)
-    return [reading_of(tree, [_with_subclass(text, tree) for text in layout])]
+    return [reading_of(tree, layout)]
 
 
-def _with_subclass(text: str, tree: FileTree) -> str:
-    """`{class}/{class}/*` asks for the same name twice. If most images have two names, both are meant."""
-    before, twice, after = text.rpartition("/{class}/")
-    if not (twice and "{class}" in before):
-        return text
-    same = list(filter(None, map(PathPattern(text).match, tree.images)))
-    return text if 2 * len(same) > len(tree.images) else f"{before}/{{subclass}}/{after}"
-
-
-def _in_folder(files: Files) -> list[Reading]:
-    """The readings of a folder, the best first. Raises DataError if there is none."""
+def _in_folder(files: Files) -> Reading:
+    """The best reading of a folder. Raises DataError if there is none, and Question if another contradicts it."""
     tree, choices, tables = files.tree, files.choices, files.tables
     refuse_without_images(tree)
     if "class" in placeholders_in(*choices.layout):
-        return _by_folders(tree, choices.layout)
+        return _by_folders(tree, choices.layout)[0]
     if "caption" in choices.roles:
-        return readings_beside(files)
+        return readings_beside(files)[0]
     found = [tables.reading(*family) for family in files.families]
     found += [] if choices.columns or choices.layout else filterfalse(_has_parts_as_classes, _by_folders(tree))
     found = classes_or_captions([*found, *readings_beside(files)], files)
@@ -179,12 +176,12 @@ def _in_folder(files: Files) -> list[Reading]:
     if not found:
         raise _without_classes(files)
     best, *others = _ranked(found)
-    best = _at_all_depths(best, tree) if best.is_folder and len(best.dropped) > best.images else best
+    if best.score < LABELLING and not (best.question or "class" in choices.roles):
+        refuse_contradiction(best, others)
     if tables.broken_json and JSON_NAME.fullmatch(str(best.recipe.file)):
         raise tables.broken_json[0]  # it may be the other part of the split
     notes = [note("broken table", f"a table is not used: {problem}") for problem in tables.problems[:MOST_OTHERS]]
-    best = best.with_findings(*notes)
-    return [best, *(r for r in others if r.recipe.file or r.score >= best.score - NEAR or _is_usual(r, tree))]
+    return best.with_findings(*notes)
 
 
 def _has_parts_as_classes(reading: Reading) -> bool:
@@ -195,21 +192,10 @@ def _has_parts_as_classes(reading: Reading) -> bool:
     return len(counts) > 1 and sum(counts) > MOSTLY * reading.classes.total()
 
 
-def _at_all_depths(best: Reading, tree: FileTree) -> Reading:
-    """A reading with the same classes and those at other depths, such as `ok/` beside `defect/crack/`, if any."""
-    wider = (other for other in readings_of_all_depths(best, tree) if other.classes.keys() > best.classes.keys())
-    return next((replace(other, score=best.score) for other in wider), best)
-
-
 def _ranked(readings: Sequence[Reading]) -> list[Reading]:
     most = max((reading.images for reading in readings), default=1)
     scored = [replace(reading, score=reading.score + COVERAGE * reading.images / most) for reading in readings]
     return sorted(scored, key=lambda reading: -reading.score)
-
-
-def _is_usual(reading: Reading, tree: FileTree) -> bool:
-    """Whether the last folders of all images are the classes, as most users expect."""
-    return reading.layout[-1].endswith("{class}/*") and reading.images == len(tree.images)
 
 
 def _without_classes(files: Files) -> DataError:
@@ -221,7 +207,7 @@ def _without_classes(files: Files) -> DataError:
         return DataError(f"the layout has no {{class}}, and {tree.root} has no table of labels", hint=LAYOUT_HINT)
     candidates = [field for field in class_candidates(files.fields) if not _names_groups(field, tree)]
     if words := [own for own in candidates if isinstance(own, ColumnField) or not any(map(DIGIT.search, own.counts))]:
-        answers = class_answers(words, files)
+        answers = class_answers(words)
         return Question(f"{tree.root}: which field has the classes?", [*answers, *_as_layout(words[0])])
     if other := next(iter(files.joined.problems), None) or other_source(tree.root / path for path in tree.others):
         return DataError(f"no classes were found, and {other.message}", hint=other.hint)
@@ -250,14 +236,3 @@ def _as_layout(field: Field) -> list[Answer]:
     if not (isinstance(field, PathField) and field.span and field.name == str(Place(FILE_NAME, field.span))):
         return []
     return [(Option(layout=(f"**/{{class:{field.span}}}",)), f"{field.name} as a pattern")]
-
-
-def _with_one_spelling(reading: Reading) -> Reading:
-    """The reading with the commonest spelling for classes such as `oak tree` and `Oak_Tree`."""
-    names, notes = dict[str, str](), []
-    counts = reading.classes
-    for variants in separator_variants(counts):
-        chosen = max(variants, key=counts.__getitem__)
-        names |= {name: chosen for name in variants if name != chosen}
-        notes.append(note("renamed", f"{' and '.join(map(repr, variants))} are one class, {chosen!r}"))
-    return reading.with_recipe(classes=names).with_findings(*notes)

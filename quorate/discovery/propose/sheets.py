@@ -8,9 +8,12 @@ from itertools import dropwhile, filterfalse, islice, takewhile
 from pathlib import Path
 from posixpath import dirname
 
-from quorate.data.reading.caption_files import caption_table
+from quorate.data.reading.document import Export, open_document
+from quorate.data.reading.formats import named_table
 from quorate.data.reading.image_index import ImageIndex
 from quorate.data.reading.name_words import stem, words
+from quorate.data.reading.row_images import by_hash
+from quorate.data.reading.stored_hashes import HASH_COLUMN, SIZE_COLUMN
 from quorate.data.reading.tables import column_indices, plain
 from quorate.infra.formats.tables import WITH_SPACES, Fit, Table, open_table, with_joined_header
 from quorate.infra.formats.workbooks import SAVE_FORMULAS, UNSAVED
@@ -42,7 +45,7 @@ class Sheet:
     rival: another column that fits just as well, but names other images.
     folders: the columns that tell images with one name apart. The column `path` then has their whole paths.
     has_other_extensions: some rows name an image as it was before a conversion, such as `7.dcm` for `7.png`.
-    groups: by title, what stands above it in a header of several rows.
+    groups: by title, what stands above it in a header of several rows. export: what a named format has made of it.
     """
 
     file: Path
@@ -56,6 +59,7 @@ class Sheet:
     encoding: str | None = None
     short_titles: Sequence[str] = ()
     groups: Mapping[str, str] = field(default_factory=dict)
+    export: Export | None = None
 
     def values(self, column: int) -> list[str]:
         """The cells of a column."""
@@ -82,6 +86,42 @@ class Sheet:
 
 def read_sheet(file: Path, index: ImageIndex, encoding: str | None, path: str | None = None) -> Sheet | None:
     """A table, if one of its columns names images of the index. path: that column, if known. Raises DataError."""
+    if sheet := _in_format(file, encoding, path) or _with_hashes(file, index, encoding, path):
+        return _completed(sheet, index) if any(map(index.named, sheet.values(sheet.path))) else None
+    return _by_content(file, index, encoding, path)
+
+
+def _in_format(file: Path, encoding: str | None, path: str | None) -> Sheet | None:
+    table = named_table(file, encoding)
+    if table is None or plain(path or table.export.image) != plain(table.export.image):
+        return None
+    titles, *rows = [cells for _, cells in table.rows()] or [[table.export.image]]
+    return Sheet(file, titles, rows, titles.index(table.export.image), encoding=encoding, export=table.export)
+
+
+def _with_hashes(file: Path, index: ImageIndex, encoding: str | None, path: str | None) -> Sheet | None:
+    """A table with stored hashes, whose rows then have the present paths. Raises DataError if all images are gone."""
+    document = open_document(file, encoding)
+    titles = list(map(plain, document.titles))
+    path = path or next((title for title in titles if PATH_NAMES[0].search(title)), None)
+    if not (document.table and path and HASH_COLUMN in titles):
+        return None
+    rows = [cells for _, cells in document.table.rows(document.table.top + 1)]
+    sheet = Sheet(file, document.titles, rows, encoding=encoding)
+    column = sheet.index_of(path)
+    sizes = sheet.values(titles.index(SIZE_COLUMN)) if SIZE_COLUMN in titles else [""] * len(rows)
+    cells = zip(sheet.values(column), sheet.values(titles.index(HASH_COLUMN)), sizes, strict=True)
+    present = by_hash(dict(enumerate(cells)), file.parent, index)
+    for number, own in present.items():
+        rows[number][column] = own
+    if rows and not any(sheet.values(column)):
+        hint = "restore the images; if they were only converted, delete that column"
+        raise DataError(f"{file}: no image under {index.root} has a hash of its column {HASH_COLUMN}", hint=hint)
+    return replace(sheet, rows=[row for number, row in enumerate(rows) if present.get(number, True)], path=column)
+
+
+def _by_content(file: Path, index: ImageIndex, encoding: str | None, path: str | None) -> Sheet | None:
+    """A plain table. Its first row that names an image shows where the header ends."""
 
     def names_image(cells: Sequence[str]) -> int:
         """A name counts more than a number, which may be the end of `0,5` in a table with semicolons."""
@@ -89,9 +129,6 @@ def read_sheet(file: Path, index: ImageIndex, encoding: str | None, path: str | 
         fits = (1 if cell.isdecimal() else 2 for cell in names if index.named(cell))
         return max(fits, default=0) if len(cells) > 1 else 0
 
-    if captions := caption_table(file):
-        names, *entries = (cells for _, cells in captions.rows())
-        return _completed(Sheet(file, names, entries), index) if any(index.named(row[0]) for row in entries) else None
     table = open_table(file, names_image, encoding, separators=WITH_SPACES)
     if not any(names_image(cells) for _, cells in islice(table.rows(table.top), 1)):
         table = _with_late_top(file, encoding, names_image)

@@ -1,30 +1,28 @@
-"""Finds the image of each row of a table, also where the same name occurs in several folders."""
+"""Finds the image of each row of a table as the reader will, and by its name where the reader would ask."""
 
 import os
 import re
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import chain
+from os.path import dirname
 from pathlib import Path
-from posixpath import dirname
 
 from quorate.data.images import Part
 from quorate.data.reading.image_index import ImageIndex
 from quorate.data.reading.part_names import part_named
 from quorate.data.reading.path_patterns import Fields, literal
+from quorate.data.reading.row_images import ByPath, without_namesakes
 from quorate.data.reading.table_paths import TablePaths
 from quorate.data.reading.table_scope import of_own_folder, of_own_part
 from quorate.discovery.options import Answer, Option, Question
 from quorate.discovery.propose.columns import Columns
-from quorate.discovery.propose.sheets import Sheet, sample
-from quorate.discovery.twins import are_same
+from quorate.discovery.propose.sheets import Sheet
 from quorate.schemas.errors import DataError
 
 
 @dataclass(frozen=True)
 class Row:
-    """The image that a row names. is_exact: its cell is the path. is_unique: no other image has that name.
+    """The image that a row names. is_exact: its cell is the path from the table. is_unique: it fits no other image.
 
     rival: another image that fits just as well. part: the one that the path of its table names.
     """
@@ -47,7 +45,7 @@ def rival_folders(sheet: Sheet, fields: Fields, index: ImageIndex) -> list[Answe
 
 
 def _as_layouts(*paths: str) -> list[Answer]:
-    return [(Option(layout=(f"{literal(dirname(path))}/*".removeprefix("/"),)), "") for path in paths]
+    return [(Option(layout=(f"{literal(dirname(path))}/*".removeprefix("/"),), match="name"), "") for path in paths]
 
 
 def rows_of(columns: Columns, fields: Fields, index: ImageIndex) -> Iterator[Row]:
@@ -67,47 +65,23 @@ def images_of(columns: Columns, fields: Fields, index: ImageIndex) -> list[str]:
 
 
 def _matches(sheet: Sheet, fields: Fields, index: ImageIndex) -> Iterator[tuple[str, bool, str]]:
-    """For each row its image, whether no other has that name, and another that fits just as well.
-
-    If the table's path leaves several images, the folder with most rows wins. The recipe then names it in a layout.
-    """
+    """For each row its image, whether it fits no other, and another that fits just as well."""
     cells = sheet.values(sheet.path)
-    folder = f"{Path(os.path.relpath(sheet.file.parent, index.root)).as_posix()}/"
-    named = dict(zip(cells, _candidates(cells, folder, index), strict=True))
-    several = {cell: paths for cell, paths in named.items() if len(paths) > 1}
+    found = _candidates(cells, sheet.file.parent, index)
+    several = {cell: paths for cell, paths in found.items() if len(paths) > 1}
     meant = of_own_part(of_own_folder(several, sheet.file, index.root, fields), sheet.file, index.root, fields)
-    rows_in = Counter(map(dirname, chain(*named.values()) if several else ()))
     for cell in cells:
-        if cell not in several:
-            yield "".join(named[cell]), True, ""
-            continue
-        counts = {path: rows_in[dirname(path)] for path in meant[cell] or named[cell]}
-        most = max(counts.values())
-        best = [path for path, count in counts.items() if count == most]
-        yield best[0], False, "".join(best[1:2])
+        paths = meant.get(cell) or found[cell]
+        yield "".join(paths[:1]), cell not in several, "".join(paths[1:2])
 
 
-def _candidates(cells: Sequence[str], folder: str, index: ImageIndex) -> Iterator[list[str]]:
-    """The images that each cell may mean. A copy in the table's own folder counts beside its original."""
-    has_images = any(path.startswith(folder) for path in index.images)
-    for cell in cells:
-        found = index.named(cell) if cell else []
-        if has_images and len(found) == 1 and not found[0].startswith(folder):
-            found = found + [path for path in index.with_copies(cell, {}) if path.startswith(folder)]
-        yield found
+def _candidates(cells: Sequence[str], folder: Path, index: ImageIndex) -> dict[str, Sequence[str]]:
+    by_path = ByPath(dict.fromkeys(cells), folder, index).found
+    if all(by_path.values()):
+        return dict(by_path)
+    return without_namesakes({cell: paths or (index.named(cell) if cell else []) for cell, paths in by_path.items()})
 
 
 def parts_in(path: str) -> set[Part]:
     """The parts of a split that the words of a path name."""
     return {part for word in re.split(r"[\W_]+", path) if (part := part_named(word))}
-
-
-def other_file(sheet: Sheet, index: ImageIndex) -> str:
-    """An example if most rows fit an image only by name, because their paths lead to other files; else empty."""
-    paths, others = TablePaths(sheet.file.parent), []
-    cells = [cell for cell in sample(sheet.values(sheet.path)) if cell and index.named(cell)]
-    for cell in cells:
-        listed, images = paths.find(cell), [index.root / path for path in index.named(cell)]
-        if listed not in images and os.path.isfile(listed) and not any(are_same(listed, own) for own in images):
-            others.append(cell)
-    return others[0] if 2 * len(others) > len(cells) else ""

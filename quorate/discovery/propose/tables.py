@@ -10,9 +10,10 @@ from pathlib import Path
 from posixpath import basename, splitext
 from typing import NamedTuple
 
-from quorate.data.reading.caption_files import IMAGE, BadCaptions, BrokenJson, caption_table
 from quorate.data.reading.fields import MAIN, Column, Flags
 from quorate.data.reading.file_tree import FileTree
+from quorate.data.reading.formats import named_table
+from quorate.data.reading.formats.captions import IMAGE, BadCaptions, BrokenJson
 from quorate.data.reading.image_index import ImageIndex
 from quorate.data.reading.layouts import match_layout, matching_files
 from quorate.data.reading.old_keys import ROLE_OF
@@ -25,7 +26,7 @@ from quorate.discovery.propose.columns import ROLE_NAMES, Columns, divide_alike,
 from quorate.discovery.propose.levels import Level, layout_of, levels_of, role
 from quorate.discovery.propose.sheets import Sheet, read_sheet, shape
 from quorate.discovery.propose.table_rows import Row, parts_in, rows_of
-from quorate.discovery.propose.titles import Fit, title_of
+from quorate.discovery.propose.titles import title_of
 from quorate.discovery.reading import Choices, Reading
 from quorate.infra.formats.tables import WrongEncoding
 from quorate.schemas.errors import DataError
@@ -186,6 +187,8 @@ class TableSearch:
             recipe=recipe,
             images=len(set(paths)) + sum(columns.unlabelled for columns, _ in tables),
             classes=Counter(row.label for row in rows) if "class" in recipe.roles else tags,
+            labels={} if "caption" in recipe.roles or first.is_review else {row.path: row.label for row in rows},
+            is_titled=first.is_titled,
             score=labelling or _score(first, rows, levels, has_fields=bool(fields)),
             question=next((row.question(file) for row in rows if row.rival), None) or first.question(),
         )
@@ -211,7 +214,7 @@ class TableSearch:
 
     def _open_all(self) -> dict[str, Columns]:
         found, misses = {}, Counter[str]()
-        for path in (*tables_among(self.tree), *self._caption_files()):
+        for path in (*tables_among(self.tree), *self._json_files()):
             if misses[shape(path)] >= MOST_ALIKE:
                 continue
             try:
@@ -224,15 +227,19 @@ class TableSearch:
             misses[shape(path)] += columns is None and path.lower().endswith("xlsx")
         return found
 
-    def _caption_files(self) -> Iterator[str]:
-        """The JSON files with captions. Other ones only give fields."""
-        is_wanted = "caption" in self.choices.columns or not self.choices.names_classes
-        for path in tables_among(self.tree, JSON_NAME) if is_wanted else ():
+    def _json_files(self) -> Iterator[str]:
+        """The JSON files in a named format. Other ones only give fields."""
+        wants_captions = "caption" in self.choices.columns or not self.choices.names_classes
+        for path in tables_among(self.tree, JSON_NAME):
             try:
-                yield from [path] if caption_table(self.tree.root / path) else ()
+                table = named_table(self.tree.root / path, self.choices.encoding)
+            except BrokenJson as e:
+                self.problems += [e] if wants_captions and isinstance(e, BadCaptions) else []
+                self.broken_json += [e] if wants_captions else []
             except DataError as e:
-                self.problems += [e] if isinstance(e, BadCaptions) else []
-                self.broken_json += [e] if isinstance(e, BrokenJson) or "caption" in Path(path).name else []
+                self.problems.append(e)
+            else:
+                yield from [path] if table and (wants_captions or table.export.image != IMAGE) else ()
 
     def _may_have_labels(self, columns: Columns) -> bool:
         if IMAGE in columns.sheet.header:
@@ -350,7 +357,7 @@ def _score(columns: Columns, rows: Sequence[Row], levels: Sequence[Level], *, ha
     if any(divide_alike(level.names, [row.label for row in rows]) for level in levels):
         return 1.0 if has_fields or columns.roles.keys() & {"group", "split", "client", "domain"} else -1.0
     title = title_of(columns.sheet, columns.roles["label"]) if "label" in columns.roles else None
-    is_named = title and title.fit != Fit.DOUBTFUL and CLEAR_LABEL.search(str(title))
+    is_named = columns.sheet.export or (title and title.names_labels and CLEAR_LABEL.search(str(title)))
     has_label_columns = columns.flags and (has_fields or CLEAR_LABEL.search(columns.sheet.file.name))
     return 1.0 if is_named or has_label_columns else -1.0
 

@@ -1,7 +1,6 @@
 """Reads the title of a column together with the group above it: `Class` below `Image quality` is no diagnosis."""
 
 import re
-from enum import IntEnum
 from typing import NamedTuple
 
 from quorate.data.reading.tables import plain
@@ -9,46 +8,23 @@ from quorate.discovery.propose.sheets import Sheet
 
 LABEL_WORDS = (
     *("label", "class", "classification", "diagnosis", "dx", "category"),
-    *("target", "finding", "defect", "choice", "species"),
+    *("target", "finding", "defect", "choice", "species", "truth"),
 )
 """Words in the name of a column with labels, the likeliest first."""
 
-RELATIVE = re.compile(
-    r"(class(es|ification)?|categor(y|ies)|target|choice|site|cent(er|re)|owner|domain|group|part|serial)"
-    r"( (id|name|no|number|code))?"
-)
-"""A title that may mean something else below a group: `Lesion / Site`, `Age / Group`."""
+RELATIVE = re.compile(r"(class(es|ification)?|categor(y|ies)|target|choice|site|group|part|serial)( \w+)?")
+"""A title that may mean something else below a group: `Scanner / Class`, `Age / Group`."""
 
-NEUTRAL = re.compile(
-    r"((data|metadata|meta|info|information|details|general|other|image|images|ground|truth|annotations?|reading"
-    r"|results?|origin|source|provenance|acquisition|study|trial|recruiting|hospital|clinic|institution"
-    r"|clinical|expert|reader|reference|consensus|final) ?)*"
-)
-"""A group that leaves such a title as it is."""
-
-FOREIGN = re.compile(
-    r"\b(lesion|tumou?r|disease|patholog|histolog|diagnos|finding|defect|tissue|specimen|sampl|biops|anatom|body|skin"
-    r"|wound|fracture|surg|age\b|blood|risk|treatment|camera|scanner|device)"
-)
-"""A group below which it names no owner or patient. Any other may be a mere remark above the table."""
-
-SHOWN = re.compile("lesion|tumou?r|disease|pathology|histology|cell|tissue|object|product|sample|specimen")
-"""A group whose class is what an image shows."""
+BODY = re.compile(r"\b(lesion|tumou?r|disease|patholog|histolog|diagnos|tissue|specimen|biops|anatom|body|skin|age\b)")
+"""A group below which such a title names no owner or patient."""
 
 ASIDE = re.compile(
-    r"\b(image|photo|picture|scan) quality|^date |\b(date|time|by|comments?|notes?|confidence|checked|confirmed)$"
+    r"\b(image|photo|picture|scan) quality|^date "
+    r"|\b(date|time|by|comments?|notes?|source|confidence|checked|confirmed|verified|present|status)$"
 )
 """Words of a column that says something about the labels or the picture, but not what that shows."""
 
-
-class Fit(IntEnum):
-    """How well a title suits the column with the labels, the best first."""
-
-    EXACT = 1
-    QUALIFIED = 2
-    WEAK = 3
-    DOUBTFUL = 4
-    NONE = 5
+OF_A_MODEL = re.compile(r"predict|suggest|\bpreds?\b")
 
 
 class Title(NamedTuple):
@@ -63,33 +39,21 @@ class Title(NamedTuple):
     @property
     def names(self) -> list[str]:
         """The plain texts by which the column may have a role."""
-        is_owner = _text(self.own).startswith(("cent", "owner"))  # also in `Treatment / Centre`
-        needs_group = self._is_relative and not is_owner and FOREIGN.search(_text(self.group))
+        needs_group = RELATIVE.fullmatch(_text(self.own)) and BODY.search(_text(self.group))
         return [plain(str(self)), *([] if needs_group else [plain(self.own)])]
 
     @property
-    def fit(self) -> Fit:
-        """`diagnosis` and `Diagnosis / Histology` fit exactly, and `diagnosis type` is qualified.
-
-        `label checked` and `Scanner / Class` are weak, and `Image quality / Class` is doubtful.
-        """
-        ranks = list(filter(None, map(label_rank, self)))
-        if not ranks:
-            return Fit.NONE
+    def names_labels(self) -> bool:
+        """Whether it or its group says that the column has labels."""
         if ASIDE.search(_text(str(self))):
-            return Fit.DOUBTFUL if self.group else Fit.WEAK
-        if self._is_relative and not (self.is_of_image or NEUTRAL.fullmatch(_text(self.group))):
-            return Fit.WEAK
-        return Fit.EXACT if min(ranks)[0] == 1 else Fit.QUALIFIED
+            return False
+        is_relative = self.group and RELATIVE.fullmatch(_text(self.own))
+        return bool(label_rank(self.group) or (label_rank(self.own) and not is_relative))
 
     @property
-    def is_of_image(self) -> bool:
-        """Whether its group is about what an image shows."""
-        return bool(label_rank(self.group) or SHOWN.fullmatch(_text(self.group)))
-
-    @property
-    def _is_relative(self) -> bool:
-        return bool(RELATIVE.fullmatch(_text(self.own)))
+    def is_of_a_model(self) -> bool:
+        """Whether it says that a model has filled the column."""
+        return bool(OF_A_MODEL.search(_text(self.own)))
 
 
 def title_of(sheet: Sheet, column: int) -> Title:

@@ -10,10 +10,10 @@ from quorate.data.findings import Finding
 from quorate.data.images import Images
 from quorate.discovery.check.trial import Trial, read, read_with_groups
 from quorate.discovery.check.unused_tables import short_path
-from quorate.discovery.decision import Decision, confirming_option
-from quorate.discovery.options import Question
+from quorate.discovery.decision import Decision
+from quorate.discovery.options import Option, Question
 from quorate.discovery.propose.files import Files
-from quorate.discovery.propose.search import readings_of
+from quorate.discovery.propose.search import best_reading
 from quorate.discovery.reading import Choices, Reading
 from quorate.discovery.twins import Twins
 from quorate.infra.terminal.formatting import counted, plain
@@ -51,14 +51,21 @@ def read_central_test(source: CentralSource, owned: Decision, cache: Path) -> Ce
         except (ConfigError, DataError) as e:
             errors.append((choices, e))
     error = next((e for choices, e in errors if choices == _plain_choices(owned)), errors[0][1])
-    if isinstance(error, Question):  # its answers would change how the owners' images are read
+    # Other answers would change how the owners' images are read.
+    if isinstance(error, Question) and not all(own.match or own.keep or own.drop for own, _ in error.answers):
         raise DataError(error.message, hint="lay the central test set out like the owners' images")
     raise error
 
 
 def _plain_choices(owned: Decision) -> Choices:
     chosen = owned.files.choices
-    return Choices(encoding=chosen.encoding, unknown_labels=chosen.unknown_labels)
+    return Choices(
+        encoding=chosen.encoding,
+        unknown_labels=chosen.unknown_labels,
+        match=chosen.match,
+        keep=chosen.keep,
+        drop=chosen.drop,
+    )
 
 
 def _likely_choices(owned: Decision) -> Iterator[Choices]:
@@ -67,7 +74,7 @@ def _likely_choices(owned: Decision) -> Iterator[Choices]:
     guessed = _plain_choices(owned)
     # A level of the folders may mean something else where there are no owners.
     roles = {role: names for role, names in chosen.roles.items() if not any("folder" in name for name in names)}
-    same = confirming_option(owned.trial.reading).added_to(guessed)
+    same = Option.confirming(owned.trial.reading).added_to(guessed)
     if "class" in roles:
         same = replace(guessed, roles={"class": roles["class"]})
     grouped = replace(
@@ -80,7 +87,7 @@ def _likely_choices(owned: Decision) -> Iterator[Choices]:
 
 
 def _read(files: Files, owned: Trial, cache: Path) -> CentralReading:
-    reading = _without_owners_and_split(readings_of(files, cache)[0])
+    reading = _without_owners_and_split(best_reading(files, cache))
     reading, data, images = read_with_groups(reading, files, cache)
     renames = {old: new for old, new in owned.reading.recipe.classes.items() if old in images.classes}
     if renames and not reading.huggingface:

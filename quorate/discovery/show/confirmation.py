@@ -20,7 +20,7 @@ class Confirmation:
     """The terminal shows `found`, and the page of `quorate init` shows all."""
 
     def __init__(self, decision: Decision) -> None:
-        self.trial, self.files, self.question = decision.trial, decision.files, decision.question
+        self.trial, self.files = decision.trial, decision.files
 
     @cached_property
     def pairs(self) -> list[Pair]:

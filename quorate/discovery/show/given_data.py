@@ -15,7 +15,7 @@ from quorate.discovery.check.data_warnings import data_findings
 from quorate.discovery.check.doubts import doubts_of
 from quorate.discovery.check.group_advice import SAME_SHAPES, SEVERAL
 from quorate.discovery.check.leak_checks import FLATTERS, identical_files, identical_tests, shared_groups
-from quorate.discovery.options import GIVE_GROUPS, NO_SPLIT
+from quorate.discovery.options import GIVE_GROUPS, NO_SPLIT, asking
 from quorate.discovery.show import summary
 from quorate.discovery.show.central_test import described_test
 from quorate.discovery.show.new_experiment import Proposal, Read, Training, experiment_for
@@ -29,6 +29,7 @@ from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.objective import FEWEST_CLASSES
 
 
+@asking()
 @remembering_files()
 @without_garbage_collection()
 def propose_given(data: Data, test: Data | None, name: str, cache: Path, training: Training) -> Proposal:

@@ -23,6 +23,7 @@ from quorate.pixels.decoding import FORMAT_NAMES, decode, find_images
 from quorate.pixels.previews import picture_file
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, with_values
+from quorate.schemas.migrations.readings import as_read
 from quorate.schemas.names import reading
 from quorate.schemas.splits import SplitRecord
 
@@ -101,7 +102,7 @@ def tested_images(
     for family, choice in (("datasets", experiment.data), ("partitions", experiment.data.partition)):
         if choice:
             plugin_class(f"quorate.data.{family}", choice.name, allowed=plugins)
-    images = read_images(experiment.data, cache)
+    images = read_images(as_read(experiment.data, experiment), cache)
     if split:
         require_known(images, split, experiment.data)
     splitter = Splitter(experiment.data, experiment.seed)

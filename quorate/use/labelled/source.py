@@ -5,7 +5,6 @@ For an experiment or a site, unused tables are sought only directly in its `root
 
 import os
 import re
-import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -18,8 +17,9 @@ from quorate.data.findings import Finding, left_out
 from quorate.data.image_copies import with_copies
 from quorate.data.images import NO_DOMAIN, Images, Indices, ListedImage, build_images, why_unreadable
 from quorate.data.reading import group_rules
-from quorate.data.reading.cells import MAYBE_MISSING, whole_numbers
+from quorate.data.reading.cells import UNLABELLED, whole_numbers
 from quorate.data.reading.data_params import data_of, recipe_of
+from quorate.data.reading.doubts import is_like_no_label
 from quorate.data.reading.field_values import open_main_tables
 from quorate.data.reading.fields import MAIN
 from quorate.data.reading.group_ids import group_ids
@@ -32,17 +32,15 @@ from quorate.data.reading.tables import TableFile
 from quorate.data.splitting.group_split import units_of
 from quorate.data.splitting.owners import Owner, Owners, read_images
 from quorate.data.train_test_split import all_for_testing
-from quorate.discovery.check.data_warnings import missing_value_warning
 from quorate.discovery.check.trial import Trial, read, read_with_groups
 from quorate.discovery.check.unused_tables import table_findings, unused_tables_nearby
-from quorate.discovery.decision import Decision, DoubtfulReading, confirming_option, decide
-from quorate.discovery.options import Question
+from quorate.discovery.decision import Decision, DoubtfulReading, decide
+from quorate.discovery.options import Option, Question
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.groups import with_named_groups
-from quorate.discovery.propose.search import _UNLABELLED, readings_of
+from quorate.discovery.propose.search import best_reading
 from quorate.discovery.reading import Choices, Reading
 from quorate.discovery.show.origins import origins
-from quorate.discovery.twins import signature
 from quorate.infra.disk.file_status import is_dir
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.schemas.advice import Command, Flag, advise, joined
@@ -51,7 +49,6 @@ from quorate.schemas.experiment import Data, Experiment, SiteData
 from quorate.schemas.names import matching_name, separator_variants
 from quorate.schemas.objective import Objective
 from quorate.use.labelled.true_labels import (
-    check_truth,
     with_one_class,
     with_several_labels,
 )
@@ -146,22 +143,17 @@ def read_labelled(
     """
     source = Path(os.path.abspath(source.expanduser()))
     is_yaml = is_yaml_file(source)
-    try:
-        found = _of_file(source, choices, cache) if is_yaml else _discovered(source, choices, cache, known, objective)
-    except Question as question:
-        raise _refusal(question) from None
+    found = _of_file(source, choices, cache) if is_yaml else _discovered(source, choices, cache, known, objective)
     images = found.images
     if images.objective == "captions" and not takes_captions:
         raise DataError(f"the images of {source} have captions", hint="this command needs images with classes")
     shown = (own for own in images.findings if own.level != "note" or own.kind in SHOWN_NOTES)
     findings = [own.line(has_options=not is_yaml) for own in sorted(shown, key=lambda own: own.level == "warning")]
-    missing = sorted(possibly_missing(images, known))
-    gaps = [missing_value_warning("class", name).line() for name in missing]
     unused = map(str, unused_tables_nearby(found.recipe)) if is_yaml else []
     return replace(
         found,
         images=with_copies(images, cache),
-        notes=(*origins(images, found.data), *unused, *found.notes, *findings, *gaps),
+        notes=(*origins(images, found.data), *unused, *found.notes, *findings),
         unreadable=tuple(map(why_unreadable, images.skipped)),
     )
 
@@ -182,24 +174,6 @@ def model_names(names: Iterable[str], known: Sequence[str]) -> dict[str, str]:
     pairs = whole_numbers({*names, *known}).items()
     whole = {name: other for pair in pairs for name, other in (pair, pair[::-1]) if name in names and other in known}
     return whole | {name: match for name, match in found.items() if match}
-
-
-def possibly_missing(images: Images, known: Sequence[str]) -> set[str]:
-    """The classes such as `NA` that may stand for a missing value, unless a model knows them."""
-    names = MAYBE_MISSING.intersection(images.classes)
-    if images.objective == "multi_label":
-        names = {name for name in names if not NO_FINDING.fullmatch(name)}
-    return names - model_names(names, known).keys()
-
-
-def _refusal(question: Question) -> DataError:
-    """The question with answers that fit every command: those of `init` name a table as `quorate init TABLE`."""
-    ways = []
-    for option, gives in question.answers:
-        table = f"{shlex.quote(str(option.table))} in place of the folder" if option.table else ""
-        way = joined(" with ", filter(None, (table, replace(option, table=None).advice)))
-        ways.append(way + f" ({gives})" if gives else way)
-    return DataError(question.message, hint="choose " + joined(" or ", ways))
 
 
 def _of_file(file: Path, choices: Choices, cache: Path) -> Labelled:
@@ -227,6 +201,8 @@ def _discovered(
     source: Path, choices: Choices, cache: Path, known: Sequence[str], objective: Objective | None
 ) -> Labelled:
     """The images as `quorate init` reads them, or else those of a folder with a single class of the model."""
+    meant = [*filter(is_like_no_label, known), *(["none"] if objective == "multi_label" else [])]
+    choices = replace(choices, keep=(*choices.keep, *meant))
     try:
         decision = _chosen(source, choices, cache)
     except DataError:
@@ -236,14 +212,13 @@ def _discovered(
     trial = decision.trial
     if _may_be_one_class(trial, known) and (single := _of_one_class(source, choices, known)):
         return single
-    contradictions = list(check_truth(decision, cache, known))
     unused = [own.line() for own in table_findings(trial.reading.recipe, decision.files)]
     trial = _for_objective(trial, choices, cache, known, objective)
     findings = [
         own.line(has_options=True) for own in trial.reading.findings if not objective or own.kind != "rare lists"
     ]
     doubts = [doubt.line(has_options=True) for doubt in trial.doubts if doubt.kind in MISREADINGS]
-    return Labelled(trial.images, trial.data, notes=(*unused, *findings, *doubts, *contradictions))
+    return Labelled(trial.images, trial.data, notes=(*unused, *findings, *doubts))
 
 
 def _for_objective(
@@ -255,7 +230,7 @@ def _for_objective(
         if recipe.target == "class" and any(own.kind == "no label" for own in trial.images.findings):
             # The groups and the folders were proposed without the rows that now count too.
             columns = {key: name for key, name in choices.columns.items() if key not in TARGETS}
-            columns["labels"] = confirming_option(reading).columns["label"]
+            columns["labels"] = Option.confirming(reading).columns["label"]
             roles = {role: names for role, names in choices.roles.items() if role != "class"}
             root, encoding = recipe.root or choices.root, recipe.tables[MAIN].encoding
             choices = replace(choices, columns=columns, roles=roles, root=root, encoding=encoding)
@@ -275,12 +250,9 @@ def _for_objective(
 
 
 def _chosen(source: Path, choices: Choices, cache: Path) -> Decision:
-    """The reading that `init` takes, also for images that are too few to train on. Raises Question where it asks.
-
-    If `init` leaves out an owner as a copy of another, that owner stays if it has further pictures or labels.
-    """
+    """The reading that `init` takes, also for images that are too few to train on. Raises Question where it asks."""
     try:
-        decision = decide(source, choices, cache)
+        return decide(source, choices, cache)
     except DoubtfulReading as question:
         if any(doubt.is_grave and doubt.kind != "untested" for doubt in question.decision.trial.doubts):
             raise
@@ -289,21 +261,11 @@ def _chosen(source: Path, choices: Choices, cache: Path) -> Decision:
         raise
     except DataError:
         return _preselected(source, choices, cache)
-    if decision.files.choices.exclude == choices.exclude:
-        return decision
-    whole, classes = _preselected(source, choices, cache), decision.trial.images.classes
-    return whole if _pictures(whole.trial.images, classes) > _pictures(decision.trial.images, classes) else decision
 
 
 def _preselected(source: Path, choices: Choices, cache: Path) -> Decision:
     files = Files(source, choices)
-    return Decision(_for_testing(*read_with_groups(readings_of(files, cache)[0], files, cache)), [], files)
-
-
-def _pictures(images: Images, classes: Sequence[str]) -> set[tuple[int, str]]:
-    """The different files of these classes, each as a number with its label."""
-    labels = (images.classes[label] for label in images.labels.tolist())
-    return {(signature(path), label) for path, label in zip(images.paths, labels, strict=True) if label in classes}
+    return Decision(_for_testing(*read_with_groups(best_reading(files, cache), files, cache)), files)
 
 
 def _for_testing(reading: Reading, data: Data, images: Images) -> Trial:
@@ -316,7 +278,7 @@ def _may_be_one_class(trial: Trial, known: Sequence[str]) -> bool:
     """Whether folders give no class of the model, or only one beside images without a label."""
     names = model_names(trial.images.classes, known)
     others = set(trial.images.classes) - names.keys()
-    is_beside_unlabelled = len(names) == 1 and bool(others) and all(map(_UNLABELLED.fullmatch, others))
+    is_beside_unlabelled = len(names) == 1 and bool(others) and all(map(UNLABELLED.fullmatch, others))
     return (trial.reading.is_folder or trial.reading.recipe.target == "caption") and (not names or is_beside_unlabelled)
 
 
@@ -334,7 +296,7 @@ def _of_one_class(source: Path, choices: Choices, known: Sequence[str]) -> Label
     listed, unlabelled = list[ListedImage](), list[str]()
     for path, names in folders.items():
         place = max((i for i, name in enumerate(names) if name in classes), default=None)
-        if any(map(_UNLABELLED.fullmatch, names[(place or 0) + 1 :])):
+        if any(map(UNLABELLED.fullmatch, names[(place or 0) + 1 :])):
             unlabelled.append(path)
         elif place is None:
             return None

@@ -22,14 +22,14 @@ from quorate.data.reading.path_fields import PATH_FIELD, Place
 from quorate.data.reading.path_patterns import placeholders_in
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.tables import plain
-from quorate.discovery.options import Option
+from quorate.discovery.options import Option, Question
 from quorate.discovery.propose.layout_roles import field_in
+from quorate.discovery.propose.titles import Title
 from quorate.discovery.reading import COLUMN_OF, Choices
 from quorate.schemas.advice import Flag, advise, for_caller, joined
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import Objective
-from quorate.use.labelled.source import Labelled, model_names, possibly_missing, read_labelled
-from quorate.use.labelled.true_labels import has_answers, is_called_true, label_title
+from quorate.use.labelled.source import Labelled, model_names, read_labelled
 
 CODE = re.compile(r"-?\d+(\.0)?")
 """A number for a class. pandas writes `1.0` if a column has empty cells."""
@@ -137,10 +137,10 @@ class TrainedReading:
         try:
             other = self._with(option)
         except (ConfigError, DataError) as e:
-            if is_own or role == "group":
+            if is_own or role == "group" or isinstance(e, Question):
                 self._warn(option, f"that does not fit these images: {e.message}")
             return found
-        if is_own and role == "class" and 2 * self._filled(other) < self._filled(found):
+        if is_own and role == "class" and 2 * _filled(other) < _filled(found):
             self._warn(option, "that column is not taken over, because most of its values are missing")
             return found
         if is_own and self._can_replace(found, other, role):
@@ -158,11 +158,6 @@ class TrainedReading:
             return found
         self.added = self.added.then(option)
         return self._with(Option())
-
-    def _filled(self, found: Labelled) -> int:
-        """How many images have a label other than a word for a missing value."""
-        missing = possibly_missing(found.images, self._old_and_new)
-        return sum(not missing.issuperset(labels) for labels in found.labels)
 
     def _can_replace(self, found: Labelled, other: Labelled, role: str) -> bool:
         """Whether a reading with another column is safe to take. A further column of 0 and 1 may be a new class."""
@@ -210,6 +205,11 @@ class TrainedReading:
         return found
 
 
+def _filled(found: Labelled) -> int:
+    """How many images have a label."""
+    return sum(map(bool, found.labels))
+
+
 def _is_named(role: str, choices: Choices) -> bool:
     """Whether the user has chosen this role."""
     if role == "class":
@@ -226,15 +226,14 @@ def _class_field(recipe: Recipe) -> tuple[bool, Option | None]:
 def _has_columns(found: Labelled, trained: Recipe, role: str) -> bool:
     """Whether all tables that were read have the run's columns for a role.
 
-    Labels that are called true give way to no other column, and no labels give way to the answers of a model.
+    No labels give way to the answers of a model.
     """
     parts = [part for own in fields_of(trained, role) if columns_in(own) for part in parts_of_field(own)]
     titles = [plain(column.title) for column in columns_in(*parts) if column.title]
     for table in found.tables:
         if not (table.has_header and set(titles) <= set(map(plain, table.header))):
             return False
-        are_answers = any(has_answers(table, title) for title in titles)
-        if role == "class" and (are_answers or is_called_true(label_title(table, found.recipe))):
+        if role == "class" and any(Title(title).is_of_a_model for title in titles):
             return False
     return bool(found.tables) and 0 < len(titles) == len(parts)
 

@@ -8,6 +8,6 @@ record        the options of the last session; `unlogged` logs what was stored b
 assignments   the batches of all `labellers`
 batches       the random order, and its share of each batch
 learner       chooses the other images; `encoder` supplies its features, `joint_model` helps, and `accuracy` scores
-answers       hands a batch to another tool, and reads the answers; `named_pictures` finds what they are about
+answers       hands a batch to another tool, and takes its `answer_rows`; `named_pictures` finds their images
 server        the page in the browser
 """

@@ -8,24 +8,21 @@ import os
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
-from itertools import islice, takewhile
 from pathlib import Path
 
 from quorate.data.reading.cells import CHOICES, NO_LABEL
-from quorate.data.reading.tables import plain
-from quorate.discovery.propose.titles import Fit, Title
+from quorate.discovery.reading import Choices
 from quorate.infra.disk.file_status import exists, is_dir
 from quorate.infra.disk.files import os_errors, write_whole
-from quorate.infra.formats.tables import TOP, open_table
 from quorate.infra.terminal.formatting import counted, listed
-from quorate.pixels.decoding import SUFFIXES
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.names import normalise_name, reading
 from quorate.schemas.validation_errors import shorten
 from quorate.use.labelled.source import model_names
+from quorate.use.labelling.answer_rows import Archive, Given, read_given
 from quorate.use.labelling.events import Event, Picture
 from quorate.use.labelling.labellers import PYTHON, name_of
 from quorate.use.labelling.labels import Target
@@ -39,9 +36,6 @@ SKIP = "skip"
 
 _HEADER = ("path", "label")
 _UNCHANGED = "nothing was taken"
-
-Given = tuple[str, str, str]
-"""Where an answer stands, as the beginning of a message; what it calls the image; and its label."""
 
 
 @dataclass(frozen=True)
@@ -95,7 +89,7 @@ class Taken:
             yield f"{text}: {listed(self.gone)}"
 
 
-def check_target(session: Session, file: Path, encoding: str | None) -> None:
+def check_target(session: Session, file: Path, choices: Choices) -> None:
     """Raise ConfigError unless a batch may be written to this file. It may replace one whose answers are all taken."""
     if file.suffix.lower() != ".csv" or is_dir(file) or file.resolve() == session.table.resolve():
         raise ConfigError(f"{file} cannot take the batch", hint="name another CSV file, such as batch.csv")
@@ -104,7 +98,7 @@ def check_target(session: Session, file: Path, encoding: str | None) -> None:
     if not exists(file) or _is_empty_batch(file):
         return
     try:
-        answers = read_answers(session, file, encoding)
+        answers = read_answers(session, file, choices)
     except DataError:
         raise ConfigError(f"{file} exists already, and is no batch", hint="name another file") from None
     if new := _new(session, answers):
@@ -125,25 +119,12 @@ def write_batch(session: Session, images: Sequence[int], file: Path) -> None:
         write_whole(file, Text(rows).encoded())
 
 
-def read_answers(session: Session, file: Path, encoding: str | None = None) -> Answers:
+def read_answers(session: Session, file: Path, choices: Choices | None = None) -> Answers:
     """Return the answers in a table, as a spreadsheet or a labelling tool has saved it. Raises DataError."""
     cells = NamedPictures(session.labels, file.absolute().parent, name_of(file, session.table))
-
-    def fit(row: Sequence[str]) -> int:
-        return 1 + (len(row) > 1) if any(cells.candidates(cell) for cell in row if not cell.isdecimal()) else 0
-
-    rows = list(open_table(file, fit, encoding).rows())
-    above = list(takewhile(lambda row: not fit(row), (row for _, row in rows)))
-    body = rows[len(above) :]
-    if not body:
-        hint = "it needs a column with the paths or names of the images, and one with their labels"
-        raise DataError(f"{file} names no image in {session.folder}", hint=hint)
-    path = _path_column([row for _, row in islice(body, TOP)], cells)
-    header, missing = _header(above, path)
-    body = [(number, row) for number, row in rows[len(above) - len(missing) :] if row != header]
-    label = _label_column(file, header, [row for _, row in body], path, session.classes)
-    given = [(f"{file}: row {number}: ", _cell(row, path), _cell(row, label)) for number, row in body]
-    return _checked(session, given, cells)
+    choices = replace(choices or Choices(), encoding=session.record.encoding)
+    archive = Archive(session.folder, session.listing.names, cells.former_names)
+    return _checked(session, read_given(file, archive, session.classes, choices), cells)
 
 
 def given_answers(session: Session, labels: Mapping[str | os.PathLike[str], object]) -> Answers:
@@ -152,7 +133,7 @@ def given_answers(session: Session, labels: Mapping[str | os.PathLike[str], obje
     skips = []
     for path, label in labels.items():
         text = os.path.abspath(path) if os.path.isfile(path) else os.fspath(path)
-        given.append(("", text, "" if label is None else str(label)))
+        given.append(Given("", text, "" if label is None else str(label)))
         skips.append(label is None)
     return _checked(session, given, NamedPictures(session.labels, session.folder, PYTHON), skips)
 
@@ -206,43 +187,6 @@ def _is_news(session: Session, target: Target, label: str | None, answers: Answe
     key = session.labels.key(target)
     last = set[str]() if key is None else session.labels.history.last_import(key, answers.source)
     return bool(last) and (label or "") not in last
-
-
-def _cell(row: Sequence[str], column: int) -> str:
-    return row[column] if column < len(row) else ""
-
-
-def _path_column(rows: Sequence[Sequence[str]], cells: PathCells) -> int:
-    """The column that names most images. A number, such as a tool's id, may name `7.png` by chance."""
-    names = ((column, cell) for row in rows for column, cell in enumerate(row) if not cell.isdecimal())
-    found = {(column, cell) for column, cell in names if cells.candidates(cell)}
-    return Counter(column for column, _ in sorted(found)).most_common(1)[0][0]
-
-
-def _header(above: Sequence[list[str]], path: int) -> tuple[list[str], Sequence[list[str]]]:
-    """The titles among the rows above the first image, and the rows below them, which name files that are missing."""
-    for place in reversed(range(len(above))):
-        if os.path.splitext(_cell(above[place], path))[1].lower() not in SUFFIXES:
-            return above[place], above[place + 1 :]
-    return [], above
-
-
-def _label_column(
-    file: Path, header: Sequence[str], rows: Sequence[Sequence[str]], path: int, classes: Sequence[str]
-) -> int:
-    """The filled column whose title says so, or else the only one with classes. Raises DataError."""
-    width = max(map(len, (header, *rows)))
-    values = {i: {_cell(row, i) for row in rows} - NO_LABEL for i in range(width) if i != path}
-    fits = {i: Title(_cell(header, i)).fit for i in values}
-    named = [i for i in values if fits[i] <= Fit.QUALIFIED]
-    with_classes = [i for i, own in values.items() if 2 * len(_classes_of(own, classes)) > len(own)]
-    filled = [i for i in named if values[i]]
-    exact = [i for i in filled if plain(header[i]) == "label"]
-    found = exact or [i for i in filled if i in with_classes] or filled or with_classes or named[:1] or list(values)
-    if len(found) != 1:
-        problem = "several columns may have" if found else "no column has"
-        raise DataError(f"{file}: {problem} the labels", hint=f"call the right one label; {_UNCHANGED}")
-    return found[0]
 
 
 def _classes_of(labels: Iterable[str], classes: Sequence[str]) -> dict[str, str | None]:

@@ -7,16 +7,18 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from quorate.data.reading.cells import UNLABELLED
 from quorate.data.reading.fields import MAIN, Column
 from quorate.data.reading.layouts import match_layout
 from quorate.data.reading.part_names import part_named
 from quorate.data.reading.rows import ImageRows
 from quorate.data.reading.tables import plain
 from quorate.data.selection import SELECTION_COLUMN
+from quorate.discovery.options import asking
 from quorate.discovery.propose.captions import readings_beside
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.folders import folder_readings
-from quorate.discovery.propose.search import _UNLABELLED, readings_of
+from quorate.discovery.propose.search import best_reading
 from quorate.discovery.propose.tables import LAST_RESORT
 from quorate.discovery.reading import Choices, Reading
 from quorate.schemas.advice import Flag, advise
@@ -34,7 +36,7 @@ def earlier_rows(listing: Listing, choices: Choices, classes: Sequence[str], cac
     classes: those that the user has named. Without these, folders are classes only beside images without one.
     """
     if choices.names_classes:
-        return _of_reading(listing, readings_of(Files(listing.folder, choices), cache)[0])
+        return _of_reading(listing, best_reading(Files(listing.folder, choices), cache))
     files = listing.files
     for reading in sorted((files.tables.reading(*own) for own in files.families), key=lambda own: -own.score):
         if _is_meant(reading, classes):
@@ -57,6 +59,7 @@ def _is_meant(reading: Reading, classes: Sequence[str]) -> bool:
     return bool(model_names(reading.classes, classes) or model_names(reading.recipe.flags, classes))
 
 
+@asking()
 def _of_reading(listing: Listing, reading: Reading) -> tuple[Rows, str]:
     recipe = reading.recipe
     source = recipe.file or listing.folder
@@ -66,7 +69,8 @@ def _of_reading(listing: Listing, reading: Reading) -> tuple[Rows, str]:
         name = recipe.file.name if recipe.file else "*.txt"
         hint = advise("to give them one class each anyway, add {}", Flag("exclude", name))
         raise other_kind(source, recipe.target, hint)
-    found = ImageRows(recipe)
+    choices = listing.files.choices
+    found = ImageRows(replace(recipe, match=choices.match, keep=choices.keep, drop=choices.drop))
     root = found.fields.index.root
     columns = {role: found.fields.of(recipe.roles[role][0]) for role in ROLES if role in recipe.roles}
     if found.main and SELECTION_COLUMN in map(plain, found.main.header):
@@ -107,14 +111,14 @@ def _in_class_folders(listing: Listing, classes: dict[str, str]) -> Rows:
 
 def _class_of(name: str, classes: dict[str, str]) -> str:
     folders = name.split("/")[:-1]
-    if any(map(_UNLABELLED.fullmatch, folders[-1:])):
+    if any(map(UNLABELLED.fullmatch, folders[-1:])):
         return ""
     return next((classes[folder] for folder in reversed(folders) if folder in classes), "")
 
 
 def _guessed_classes(listing: Listing) -> dict[str, str]:
     """The folders that `init` takes for classes, if other images lie loose or in a folder such as `unlabelled`."""
-    names = [own for own in listing.names if "/" in own and not any(map(_UNLABELLED.fullmatch, own.split("/")[:-1]))]
+    names = [own for own in listing.names if "/" in own and not any(map(UNLABELLED.fullmatch, own.split("/")[:-1]))]
     if not names or len(names) == len(listing.names):
         return {}
     folders = {name for name in _folders(names) if not part_named(name)}

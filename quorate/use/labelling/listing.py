@@ -125,22 +125,6 @@ class PathCells:
         image = self.exact(cell)
         return self._listing.image_at(self.path(cell)) if image is None else image
 
-    def candidates(self, cell: str) -> list[int]:
-        """Return the images that a cell may mean: also by a bare name, an id, or a path from another place."""
-        if (image := self.exact(cell)) is not None:
-            return [image]
-        if not cell or "\0" in cell:
-            return []
-        named = self._listing.files.tables.all_images.named(without_marks(cell))
-        images = [self._listing.places[name] for name in named if name in self._listing.places]
-        if os.path.isfile(file := self._paths.find(cell)):  # then it means no other file with that name
-            return [image for image in images if _is_same_file(self._listing.path(image), file)]
-        return images
-
-
-def _is_same_file(one: Path, other: Path) -> bool:
-    return os.path.exists(one) and os.path.samefile(one, other)
-
 
 def _fits_a_cell(name: str) -> bool:
     try:

@@ -116,7 +116,9 @@ class _Opening:
         self._last, stored = read_record(file)
         self._unlogged = read_unlogged(file, stored)
         self._record = _with_options(self._last, options)
-        choices = Choices(exclude=self._record.exclude, columns=self._record.columns, encoding=self._record.encoding)
+        choices = replace(
+            options.choices, exclude=self._record.exclude, columns=self._record.columns, encoding=self._record.encoding
+        )
         self._listing = Listing(folder, choices)
         self._labels = Labels(log, self._listing, file)
         self._view = TableView(file, self._labels)

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple, Self
 
 from quorate.data.reading.cells import NO_LABEL
-from quorate.data.reading.stored_hashes import HASH_COLUMN, SIZE_COLUMN
+from quorate.data.reading.stored_hashes import HASH_COLUMN, REVISION_COLUMN, SIZE_COLUMN
 from quorate.data.reading.tables import is_group_name, plain
 from quorate.data.selection import ACTIVE, RANDOM, SELECTION_COLUMN
 from quorate.discovery.propose.columns import PERSON, ROLE_NAMES, Columns
@@ -26,8 +26,6 @@ from quorate.use.labelling.listing import Listing, PathCells
 ROLES = ("group", "owner", "domain", "split")
 """What else a table may say about an image."""
 
-REVISION_COLUMN = "log_entry"
-"""Has the id of the event that a row shows, by which an old copy of the table is known."""
 
 _OWN = (SELECTION_COLUMN, HASH_COLUMN, SIZE_COLUMN, REVISION_COLUMN)
 _HASH = re.compile("(?:[0-9a-f]{64})?")
@@ -258,6 +256,8 @@ def _discovered_titles(file: Path, listing: Listing, header: Sequence[str]) -> d
         problem = "has no header" if sheet else f"names no image in {listing.folder}"
         raise DataError(f"{file} {problem}", hint=_ELSEWHERE)
     columns = Columns(sheet, choices.columns)
+    if columns.labels and (question := columns.question()):
+        raise question
     titles = _by_own_roles({role: sheet.header[place] for role, place in columns.roles.items()})
     if "labels" in titles and SELECTION_COLUMN in map(plain, sheet.header):  # a class has a comma
         titles["label"] = titles.pop("labels")
