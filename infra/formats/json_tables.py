@@ -17,7 +17,7 @@ from typing import Any
 from quorate.infra.formats.text_encoding import decode, text_before
 from quorate.schemas.errors import DataError
 
-SUFFIXES = (".json", ".jsonl")
+SUFFIXES = (".json", ".jsonl", ".ndjson")
 
 MOST_COLUMNS = 200
 

@@ -105,6 +105,10 @@ def asking() -> Iterator[None]:
         raise Question(e.message, [(Option(**params), does) for params, does in e.readings]) from None
 
 
+class Disagreement(Question):
+    """Two columns, two tables, or a table and the folders give some images different classes."""
+
+
 def either(answers: Sequence[Answer]) -> str:
     """The answers as the hint of an error."""
     return joined(" or ", (option.advice + (f" ({gives})" if gives else "") for option, gives in answers))

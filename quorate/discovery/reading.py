@@ -147,6 +147,8 @@ class Choices:
         except ValueError as e:
             raise ConfigError(str(e)) from None
         names = {role: None if name is None else str(name) for role, name in columns.items()}
+        if names.get("labels") and names.get("label") == names["labels"]:  # the answer to a question about that column
+            del names["label"]
         folder = Path(os.path.abspath(os.path.expanduser(root))) if root else None
         fields = _checked_roles(roles or {}, names)
         if not all(map(BESIDE.fullmatch, fields.get("caption", ()))):
@@ -180,6 +182,8 @@ def _checked_roles(roles: RoleNames, columns: Mapping[str, str | None]) -> dict[
         if role not in (*ROLES, "caption"):
             raise ConfigError(f"there is no role {role!r}", hint=f"the roles are {', '.join(ROLES)}, caption")
         column = COLUMN_OF.get(role, "split" if role in PARTS else "")
+        if role == "class" and list(as_texts(names or ())) == [columns.get("labels")]:
+            continue  # `--column labels=` says more about the same column
         if twice := columns.keys() & (TARGETS if role in ("class", "caption") else [column]):
             raise ConfigError(f"the role {role} and the column {min(twice)} say the same", hint="give only one of them")
         found[role] = tuple(filter(None, [names] if isinstance(names, str) else names or ()))

@@ -1,6 +1,6 @@
 """A stored run keeps the images that it took unasked.
 
-In `doubtful_table_of_0_39.tar.xz`, commit 6aef4b13 wrote data.yaml, and was interrupted after version 1 of 3. The table
+In `doubtful_table_of_0_39.txz`, commit 6aef4b13 wrote data.yaml, and was interrupted after version 1 of 3. The table
 names its 36 images by ids, and has rejected rows and the class `NA`. The cached list of the images is left out.
 """
 
@@ -16,7 +16,7 @@ from tests.support.objectives import command
 
 @pytest.fixture(autouse=True)
 def _in_the_sample(tmp_path, monkeypatch):
-    stored_samples.unpack("doubtful_table_of_0_39.tar.xz", tmp_path)
+    stored_samples.unpack("doubtful_table_of_0_39.txz", tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
 

@@ -163,8 +163,8 @@ def test_a_result_keeps_to_its_version_when_the_run_goes_on(rows):
 
 
 def test_check_warns_of_a_class_that_is_tested_but_never_trained(rows):
-    unlabelled = [(path, "unknown" if part == "test" else label, owner, part) for path, label, owner, part in rows]
+    unlabelled = [(path, "bird" if part == "test" else label, owner, part) for path, label, owner, part in rows]
     with Path("unlabelled.csv").open("w", newline="") as file:
         csv.writer(file).writerows([("path", "label", "client", "split"), *unlabelled])
     found = quorate.check(experiment() | {"data": {"name": "csv", "params": {"file": "unlabelled.csv"}}})
-    assert any("never trained on here: 'unknown'" in warning for warning in found.warnings)
+    assert any("never trained on here: 'bird'" in warning for warning in found.warnings)

@@ -7,6 +7,7 @@ import pytest
 import quorate
 from quorate.data.reading.unsure import Unsure
 from quorate.discovery.options import Question
+from quorate.schemas.errors import DataError
 from tests.support.layouts import answered, found, photos, table
 from tests.support.reading import read_data, read_table
 
@@ -41,7 +42,11 @@ def numbers(images):
         ("Confidence", "1", "0"),
         ("label present", "yes", "no"),
         ("verified", "true", "false"),
-        ("state", "present", "absent"),
+        ("assertion", "present", "absent"),
+        ("negated", "0", "1"),
+        ("deleted_at", "", "2024-01-02"),
+        ("approved_by_expert", "yes", "no"),
+        ("keep", "x", ""),
     ],
 )
 def test_a_column_that_could_cancel_a_label_is_asked_about(title, usual, odd):
@@ -55,7 +60,14 @@ def test_a_column_that_could_cancel_a_label_is_asked_about(title, usual, odd):
 
 
 @pytest.mark.parametrize(
-    ("title", "usual", "odd"), [("smoker", "yes", "no"), ("checked", "yes", ""), ("note", "", "we rejected a blur")]
+    ("title", "usual", "odd"),
+    [
+        ("smoking_status", "yes", "no"),
+        ("hair_removed", "no", "yes"),
+        ("result", "positive", "negative"),
+        ("checked", "yes", ""),
+        ("note", "", "we rejected a blur"),
+    ],
 )
 def test_other_columns_raise_no_doubt(title, usual, odd):
     with_column(title, usual, odd)
@@ -72,10 +84,30 @@ def test_the_role_skip_settles_only_its_values():
 
 def test_a_dropped_row_leaves_the_other_labels_of_its_image():
     rows = [f"{i}.png,{pet},{int(pet == PETS[i % 2] or i in ODD)}" for i in NUMBERS for pet in PETS]
-    table("data/labels.csv", "path,finding,present", *rows)
-    images = answered("data").images
+    table("data/labels.csv", "path,finding,result", *rows)
+    images = answered("data", "--column", "labels=finding").images
     assert sorted(int(path.stem) for path, own in zip(images.paths, images.texts, strict=True) if own[1:]) == [*ODD]
     assert len(images) == 20
+
+
+@pytest.mark.parametrize("words", [[], ["--role", "class=label"]])
+def test_appended_corrections_are_not_taken_for_further_labels(words):
+    table("data/labels.csv", "path,label", *(f"{i}.png,{PETS[i % 2]}" for i in NUMBERS), "0.png,dog", "1.png,cat")
+    assert answered("data", *words).images.objective == "multi_label"
+
+
+def test_a_column_of_classes_and_columns_of_marks_must_agree():
+    rows = (f"{i}.png,{PETS[i % 2 - (i in ODD)]},{1 - i % 2},{i % 2}" for i in NUMBERS)
+    table("data/labels.csv", "path,label,cat,dog", *rows)
+    assert [answered("data", answer=own).labels()[Path("data/4.png").absolute()] for own in (1, 0)] == [*PETS]
+
+
+def test_the_central_test_set_must_not_contradict_itself():
+    with_column("note", "", "")
+    photos("held/{i}.png", i=NUMBERS)
+    table("held/t.csv", "path,label,choice", *(f"{i}.png,{PETS[i % 2]},{PETS[i % 2 - 1]}" for i in NUMBERS))
+    with pytest.raises(DataError, match="'label' and 'choice'"):
+        found("data", "--test", "held/t.csv")
 
 
 def test_a_site_stops_at_a_doubt_that_arises_after_init():

@@ -16,6 +16,7 @@ from quorate.data.splitting.owners import owners_of
 from quorate.discovery.check.doubts import _is_misspelt
 from quorate.schemas.errors import DataError
 from tests.support.layouts import answered, answers, found, photos, table, texts
+from tests.support.reading import read_table
 from tests.support.scans import scans
 
 TOY = "tests.support.toys:ToyBackbone"
@@ -80,21 +81,22 @@ def test_a_table_may_repeat_an_image_and_spell_labels_in_another_case(again: str
     paths = photos("data/images/{i}.png", i=range(20))
     rows = [f"{path.name},{PETS[i % 2]}\n" for i, path in enumerate(paths)]
     Path("data/a.csv").write_text("".join(["image,label\n", *rows, f"{paths[0].name},{again}\n"]), encoding="utf-8")
-    images = (found if again in PETS else answered)("data").images
+    several = ["--column", "labels=label"] if objective == "multi_label" else []
+    images = (found if again in PETS else answered)("data", *several).images
     assert (len(images), images.classes, images.objective) == (20, PETS, objective)
 
 
-def test_one_slip_in_a_long_table_is_left_out_and_several_labels_are_announced() -> None:
+def test_one_slip_in_a_long_table_is_left_out_and_more_are_asked_about() -> None:
     photos("data/{c}{i}.png", (8, 8), i=range(60))
     table("data/a.csv", "image,label", "{c}{i}.png,{c}", "cat0.png,dog", i=range(60))
     result = found("data")
     assert (result.images.objective, result.images.class_counts().tolist()) == ("single_label", [59, 60])
     assert result.paths("rows with different labels") == ["cat0.png"]
     table("data/a.csv", "image,label", "{c}{i}.png,{c}", "cat{p}.png,dog", i=range(60))
-    several = found("data/a.csv")
+    several = answered("data/a.csv")
     assert several.images.texts.count(PETS) == 6 and "several labels: 6" in several.said
     with pytest.raises(DataError, match="is listed twice"):
-        found("data", "--column", "label=label")
+        read_table("data/a.csv", root="data", key="image", roles={"class": "label"})
 
 
 def test_folds_that_overlap_are_no_patients() -> None:

@@ -149,7 +149,7 @@ def test_two_possible_label_columns_are_a_question_with_its_answers() -> None:
     [
         ("Image Index,Finding Labels", ["s0{i}.jpg,cat|dog", "s1{i}.jpg,dog"], "multi_label"),
         ("image,cat,dog", ["s0{i},1,1", "s1{i},0,1"], "multi_label"),
-        ("image,class", ["s0{i},{c}", "s1{i},dog"], "multi_label"),
+        ("image,labels", ["s0{i},{c}", "s1{i},dog"], "multi_label"),
         ("image,caption", ["s0{i},a cat {i}", "s1{i},a dog {i}"], "captions"),
     ],
 )
@@ -187,7 +187,7 @@ def test_a_table_in_an_old_encoding_is_named_and_then_read() -> None:
 
 def test_all_mistakes_of_a_table_are_listed() -> None:
     _pets()
-    table("data/labels.csv", "id,label", "s0{i},cat", ",dog", "s11,#REF!", "s12,dog", "s00,dog,7")
+    table("data/labels.csv", "id,label", "s0{i},cat", ",dog", "s11,#REF!", "s12,dog", "s13,dog,7")
     done = CliRunner().invoke(init, ["data", "--column", "label=label", "--match", "name"])
     assert "row 7: no path" in done.stderr and "row 8: no label: #REF!" in done.stderr
     assert "row 10: 3 cells for 2 columns" in str(done.exception) and not done.exception.others

@@ -45,7 +45,7 @@ def wrong(i):
 
 
 def save(file, value):
-    Path(file).write_text("\n".join(map(json.dumps, value)) if file.endswith("l") else json.dumps(value))
+    Path(file).write_text("\n".join(map(json.dumps, value)) if file.endswith("jsonl") else json.dumps(value))
     return file
 
 
@@ -67,6 +67,46 @@ def tasks(annotations):
 def test_label_studios_skipped_tasks_predictions_and_prefilled_labels_give_none():
     file = tasks(lambda i: [annotation([wrong(i)], was_cancelled=True) if i in SKIPPED else annotation([KINDS[i % 3]])])
     assert read_by_all(file) == ANSWERED
+
+
+REGION = {"from_name": "label", "value": {"x": 1, "y": 1, "choices": ["box"]}}
+
+
+@pytest.mark.parametrize("odd", [{"result": []}, {"result": [REGION]}, {"reviews": [{"accepted": False}]}])
+def test_label_studios_empty_regional_and_rejected_annotations_give_none(odd):
+    file = tasks(lambda i: [annotation([KINDS[i % 3]], control="label") | (odd if i in SKIPPED else {})])
+    assert read_by_all(file) == ANSWERED
+
+
+def test_label_studios_taxonomy_gives_its_leaves():
+    file = tasks(
+        lambda i: [
+            {
+                "result": [
+                    {
+                        "from_name": "t",
+                        "value": {
+                            "taxonomy": [["shape", KINDS[i % 3]]],
+                        },
+                    }
+                ],
+                "bbox": 0,
+            }
+        ]
+    )
+    assert read_by_all(file) == TRUTH
+
+
+@pytest.mark.parametrize("is_open", [True, False])
+def test_a_prefilled_label_does_not_answer_for_an_annotator(is_open):
+    photos("data/{i}.png", i=NUMBERS)
+    answers = {i: f"{i + 1},{KINDS[i % 3]}" for i in NUMBERS} | dict.fromkeys(SKIPPED, "," if is_open else "99,")
+    table(
+        "data/export.csv",
+        "annotation_id,choice,image,label",
+        *(f"{answers[i]},{i}.png,{KINDS[i % 3]}" for i in NUMBERS),
+    )
+    assert labels((found_unasked("data") if is_open else answered("data", answer=1)).images) == ANSWERED
 
 
 def test_label_studios_annotators_must_agree():
@@ -115,12 +155,22 @@ def test_prodigys_rejected_and_ignored_suggestions_give_no_label(has_options):
 
 
 def test_a_label_that_open_images_verified_as_absent_is_absent():
-    photos("data/images/{i}.png", i=NUMBERS)
-    rows = [f"{i},verification,/m/{wrong(i)[0]},0" for i in NUMBERS]
-    rows += [f"{i},verification,/m/{KINDS[i % 3][0]},1" for i in NUMBERS if i not in SKIPPED]
+    photos("data/images/{i:016x}.png", i=NUMBERS)
+    rows = [f"{i:016x},verification,/m/{wrong(i)[0]},0" for i in NUMBERS]
+    rows += [f"{1:016x},verification,/m/{wrong(1)[0]},1"]
+    rows += [f"{i:016x},verification,/m/{KINDS[i % 3][0]},1" for i in NUMBERS if i not in SKIPPED]
     table("data/labels.csv", "ImageID,Source,LabelName,Confidence", *rows)
     table("data/class-descriptions.csv", "", *(f"/m/{kind[0]},{kind}" for kind in KINDS))
-    assert read_by_all("data/labels.csv") == ANSWERED | {f"{i}.png": set() for i in SKIPPED}
+    assert read_by_all("data/labels.csv") == {
+        f"{i:016x}.png": ANSWERED.get(f"{i}.png", set()) for i in NUMBERS if i != 1
+    }
+
+
+def test_other_names_than_the_ids_of_open_images_need_their_paths():
+    photos("data/card2/{i}.png", i=NUMBERS)
+    table("data/labels.csv", "ImageID,LabelName,Confidence", "card1/{i}.png,{c},1", i=NUMBERS)
+    with pytest.raises(Question, match="--match name"):
+        found_unasked("data/labels.csv")
 
 
 def test_the_guesses_of_open_images_model_are_refused():
@@ -160,13 +210,15 @@ def test_the_lists_of_domainnet_give_the_names_and_the_published_split(words):
     }
 
 
-def test_a_new_format_is_one_file(monkeypatch, request):
+@pytest.mark.parametrize("file", ["data/tags.json", "data/tags.xml"])
+def test_a_new_format_is_one_file(file, monkeypatch, request):
     texts("mine/tagger.py", "")
     Path("mine/tagger.py").write_text(
         "from quorate.data.reading.document import Export\n"
+        "import json\n"
         "def read(document):\n"
-        "    if 'tagger' in document.first:\n"
-        "        return Export('Tagger', [own for own in document.records if own['tagger']], 'src', 'tag')\n"
+        "    if b'tagger' in document.data:\n"
+        "        return Export('Tagger', [own for own in json.loads(document.data) if own['tagger']], 'src', 'tag')\n"
     )
     monkeypatch.setattr(formats, "__path__", [*formats.__path__, str(Path("mine").absolute())])
     formats._readers.cache_clear()
@@ -174,4 +226,4 @@ def test_a_new_format_is_one_file(monkeypatch, request):
     request.addfinalizer(lambda: sys.modules.pop(f"{formats.__name__}.tagger", None))
     photos("data/{i}.png", i=NUMBERS)
     rows = [{"src": f"{i}.png", "tag": KINDS[i % 3], "tagger": i not in SKIPPED} for i in NUMBERS]
-    assert read_by_all(save("data/tags.json", rows)) == ANSWERED
+    assert read_by_all(save(file, rows)) == ANSWERED

@@ -14,6 +14,7 @@ from quorate.data.reading.rows import ImageRow, ImageRows
 from quorate.data.splitting.owners import owners_of
 from quorate.data.splitting.split_records import as_recorded, first_record, next_record
 from quorate.discovery.decision import decide
+from quorate.discovery.options import Question
 from quorate.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
@@ -250,7 +251,7 @@ def test_images_on_which_annotators_disagree_are_left_out(further, objective):
 
 def test_the_rows_of_one_annotator_are_several_labels():
     _export([*((n, n % 3, [PETS[n % 2]]) for n in range(COUNT)), *((n, n % 3, ["blurred"]) for n in range(20))])
-    images, warnings = _init()
+    images, warnings = _init(columns={"labels": "choice"})
     assert images.class_counts().tolist() == [20, 24, 24] and not warnings
 
 
@@ -271,11 +272,12 @@ def test_annotators_who_write_one_number_differently_agree():
     assert (len(images), images.classes, warnings) == (COUNT, ("0", "1"), {})
 
 
-def test_annotators_in_a_column_with_another_title_get_a_warning():
+def test_annotators_in_a_column_with_another_title_are_asked_about():
     _write(
         "image,rater,label", [(f"s{n}", who, PETS[(n + who * (n < 12)) % 2]) for n in range(COUNT) for who in (0, 1)]
     )
-    assert "annotators disagree" in _init()[1]
+    with pytest.raises(Question, match="column annotator"):
+        _init()
 
 
 def test_several_choices_in_json_are_several_labels():

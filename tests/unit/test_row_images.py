@@ -124,6 +124,24 @@ def test_an_experiment_with_a_root_stops_when_its_folder_is_replaced():
         read_table("data/labels.csv", on_unreadable="skip", root="data")
 
 
+def test_an_owner_whose_images_are_gone_takes_none_of_the_others():
+    for owner in ("east", "north", "south"):
+        photos(f"data/{owner}/images/{{i}}.png", i=range(12))
+        write(pets("images/{}.png"), f"data/{owner}/labels.csv")
+    shutil.rmtree("data/south/images")
+    with pytest.raises(Question, match="--match path"):
+        found_unasked("data")
+    assert labels(found_unasked("data", "--match", "path").images) == pets("east/images/{}.png") | pets(
+        "north/images/{}.png"
+    )
+
+
+def test_the_patients_of_one_owner_do_not_label_those_of_another():
+    photos("data/{o}/P{i}/a.png", o=["north", "south"], i=range(12))
+    table("data/patients.csv", "site,id,grade", *(f"north,P{i},{PETS[i % 2]}" for i in range(12)))
+    assert labels(found_unasked("data", "--role", "class=patients.csv:grade").images) == pets("north/P{}/a.png")
+
+
 def hashed(rows):
     contents = {name: Path("data", name).read_bytes() for name in rows}
     lines = (f"{name},{rows[name]},{hashlib.sha256(own).hexdigest()},{len(own)}" for name, own in contents.items())
@@ -144,6 +162,15 @@ def test_a_stored_hash_follows_its_image_and_refuses_another_at_its_path(source)
     result = found_unasked(source, "--match", "name", "--column", "label=label")
     assert labels(result.images) == labels(read_table("data/labels.csv")) == pets("kept/x{}.png", range(10))
     assert "card1/10.png" in result.finding("rows without their content").text
+
+
+def test_a_stored_hash_finds_its_image_in_the_named_folder():
+    photos("data/card1/{i}.png", i=range(12))
+    hashed(pets("card1/{}.png"))
+    Path("tables").mkdir()
+    Path("data/labels.csv").rename("tables/labels.csv")
+    Path("data/card1").rename("data/kept")
+    assert labels(found_unasked("tables/labels.csv", "--root", "data").images) == pets("kept/{}.png")
 
 
 def test_a_table_whose_hashed_images_are_all_gone_labels_nothing():

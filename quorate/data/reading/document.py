@@ -14,6 +14,9 @@ from quorate.infra.formats.tables import LARGEST, Table, open_table
 from quorate.infra.formats.text_encoding import decode
 from quorate.schemas.errors import DataError
 
+SUFFIXES = (*json_tables.SUFFIXES, ".xml")
+"""The extensions of the files that are offered to the formats, besides those of tables and lists."""
+
 Record = dict[str, Any]
 """A row by its titles, or an object of JSON. Nested keys become columns such as `meta.site`."""
 
@@ -49,10 +52,15 @@ class Document:
         with os_errors(DataError, f"cannot read {self.file}"):
             return read_whole(self.file, 2 * LARGEST)
 
+    @property
+    def has_boxes(self) -> bool:
+        """Whether it has COCO's instances, which take long to parse."""
+        return b'"bbox"' in self.data and b'"category_id"' in self.data
+
     @cached_property
     def json(self) -> Any:
         """The value of JSON, or the list of JSON Lines."""
-        if self.is_json and b'"bbox"' not in self.data:  # COCO's instances are large
+        if self.is_json and not self.has_boxes:
             with suppress(ValueError, RecursionError):
                 return json_tables.parse(self.data)
         return None

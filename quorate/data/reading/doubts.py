@@ -8,38 +8,49 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from quorate.data.multimaps import lists_by_key
-from quorate.data.reading.cells import FLAGS, MAYBE_MISSING, NO_LABEL, UNCERTAIN, UNLABELLED
+from quorate.data.reading.cells import EMPTY, FLAGS, MAYBE_MISSING, NO_LABEL, UNCERTAIN, UNLABELLED
 from quorate.data.reading.fields import Column, columns_in
 from quorate.data.reading.join import JoinedTable
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.sheet_findings import DITTO_MARKS
-from quorate.data.reading.tables import TableFile, TableRow, plain
+from quorate.data.reading.stored_hashes import BOOKKEEPING
+from quorate.data.reading.tables import ANNOTATOR, TableFile, TableRow, plain
 from quorate.data.reading.unsure import Unsure
+from quorate.data.selection import SELECTION_COLUMN
 from quorate.infra.terminal.formatting import counted
 from quorate.schemas.names import reading
 
 LIKE_NO_LABEL = re.compile(
     rf"{UNLABELLED.pattern}|[\W_]*(un|not?[ _-]?)(known|sure|clear|set|assigned|categori[sz]ed|class|available)[\W_]*"
-    r"|[\W_]*(skip(ped)?|to[ _-]?(do|label|sort)|tbd|missing|undefined|pending|rejected|n[./]?a\.?|nan|null|none)[\W_]*"
+    r"|[\W_]*(skip(ped)?|to[ _-]?(do|label|sort|be[ _-]?(label+|sort)ed)|not[ _-]?label+ed[ _-]?yet|uncertain"
+    r"|ignored?|discard(ed)?|tbd|missing|undefined|pending|rejected|n[./]?a\.?|nan|null|none)[\W_]*"
     r"|[?_.\N{EN DASH}\N{EM DASH}-]+",
     re.IGNORECASE,
 )
 
 CANCELS = re.compile(
-    r"(reject|ignor|skipp?|cancell?|delet|discard|exclud|remov|declin|withdraw|retract|revok|refut|disput)(e|ed|n)?"
+    r"(reject|ignor|skipp?|cancell?|delet|discard|exclud|remov|declin|withdraw|retract|revok|refut|disput|negat)(e|ed|n)?"
     r"|invalid|wrong|incorrect|unusable|void|obsolete|superseded|draft|pending|un(verified|confirmed)"
     r"|(not|do ?n.?t|do not) (present|use|verified|confirmed|approved|accepted|valid)|false positive|ruled out"
 )
 """A word that takes a label back: as a cell, or as the title of a column that says yes."""
 
-CONFIRMS = re.compile(
-    r"confidence|conf|presen(t|ce)|verif(ied|ication)|valid(ated)?|accept(ed)?|approved?|confirmed|correct|keep|use"
-    r"|usable|included?|checked|reviewed|ok|status|state|answer|verdict|decision|value|applies|exists?|agreed?|qc"
-)
-"""The title of a column that takes a label back if it says no."""
+ALLOWS = re.compile(r"verified|valid(ated)?|accept(ed)?|approved?|confirmed|keep|use|usable|included?")
+"""The title of a column that may take a label back if it says no, or nothing."""
 
-NO = {cell for cell, is_set in FLAGS.items() if not is_set} | {"n", "-1", "absent", "fail", "failed", "negative"}
-YES = {cell for cell, is_set in FLAGS.items() if is_set} | {"y", "x", "✓"}
+CONFIRMS = re.compile(
+    rf"{ALLOWS.pattern}|confidence|presen(t|ce)|correct|checked|review(ed)?|ok|status|answer|verdict|assertion|active|qc"
+)
+"""The same if it says no."""
+
+FILLERS = re.compile(r"\b(is|was|has|at|on|labels?|annotations?|image|row|task|final|review(?= )|qc(?= ))\b| by .*")
+"""Words that leave the meaning of such a title as it is. Others make it a fact about the image: `smoking status`."""
+
+NO = {cell for cell, is_set in FLAGS.items() if not is_set} | {"n", "-1", "absent", "negative", "bad", "fail", "failed"}
+YES = {cell for cell, is_set in FLAGS.items() if is_set} | {"y", "x", "✓", "present", "positive"}
+
+MOST_NAMED = 3
+"""If more different cells of a column cancel, as dates do, they are one doubt called `TITLE=*`."""
 
 
 class Doubt(NamedTuple):
@@ -94,6 +105,8 @@ def _about_table(table: JoinedTable, name: str, recipe: Recipe, images: Collecti
     skipping = columns_in(*recipe.roles.get("skip", ()))
     read = [*table.join.key, *(own.title for own in recipe.columns if own.table == name and own not in skipping)]
     distinct = {id(row): row for path in images for row in table.rows.get(path, ())}
+    has_row_labels = recipe.target != "caption" and not table.join.matches
+    of_one_image = [own for path in images if has_row_labels and len(own := table.rows.get(path, ())) > 1]
     label = recipe.roles.get("class", ())
     for file, rows in lists_by_key((row.table, row) for row in distinct.values()).items():
         rows.sort(key=lambda row: row.number)
@@ -101,7 +114,7 @@ def _about_table(table: JoinedTable, name: str, recipe: Recipe, images: Collecti
             rows[:] = [row for row in rows if row.cell(plain(label[0].title)) not in NO_LABEL]
         yield from _about_formatting(file, rows, read)
         if name in recipe.label_tables:
-            yield from _about_columns(rows, file.unused_columns(read))
+            yield from _about_columns(rows, file.unused_columns([*read, *BOOKKEEPING, ANNOTATOR]), of_one_image)
 
 
 def _about_formatting(file: TableFile, rows: Sequence[TableRow], titles: Collection[str]) -> Iterator[Doubt]:
@@ -116,22 +129,40 @@ def _about_formatting(file: TableFile, rows: Sequence[TableRow], titles: Collect
             yield Doubt(name, f"{found[0].at}this row is {words}{_others(found)}", found)
 
 
-def _about_columns(rows: Sequence[TableRow], titles: Collection[str]) -> Iterator[Doubt]:
-    """Yield the rows whose cell in one of these unused columns may take their label back."""
+def _about_columns(
+    rows: Sequence[TableRow], titles: Collection[str], of_one_image: Sequence[Sequence[TableRow]]
+) -> Iterator[Doubt]:
+    """Yield the rows whose cell in one of these unused columns may take their label back.
+
+    of_one_image: the rows of each image that has several. A yes or no in which they differ is about their labels.
+    """
     for title in titles:
         name = plain(title)
         cells = [row.cell(name) for row in rows]
-        if cancelling := _cancelling(title, set(cells)):
-            by_cell = lists_by_key(pair for pair in zip(cells, rows, strict=True) if pair[0] in cancelling)
-            for cell, found in by_cell.items():
-                text = f"{found[0].at}{title} is {cell!r}, which may cancel its label{_others(found)}"
-                yield Doubt(f"{title}={cell}", text, found)
+        is_of_labels = {cell.lower() for cell in set(cells)} <= YES | NO and _differ(of_one_image, name)
+        cancelling = _cancelling(title, set(cells), is_of_labels=is_of_labels)
+        pairs = zip(cells, rows, strict=True) if cancelling else ()
+        found = [(cell, row) for cell, row in pairs if cell in cancelling and (cell or not row.cell(SELECTION_COLUMN))]
+        for cell, own in lists_by_key(
+            ("*" if len(cancelling) > MOST_NAMED else cell, row) for cell, row in found
+        ).items():
+            text = f"{own[0].at}{title} is {own[0].cell(name)!r}, which may cancel its label{_others(own)}"
+            yield Doubt(f"{title}={cell}", text, own)
 
 
-def _cancelling(title: str, cells: Collection[str]) -> set[str]:
-    words = _words(title).split()
-    meanings = YES if any(map(CANCELS.fullmatch, words)) else NO if any(map(CONFIRMS.fullmatch, words[-1:])) else set()
-    return {cell for cell in cells if cell.lower() in meanings or (len(cell) < 20 and CANCELS.fullmatch(_words(cell)))}
+def _differ(sets: Sequence[Sequence[TableRow]], name: str) -> bool:
+    return any(len({row.cell(name) for row in rows}) > 1 for rows in sets)
+
+
+def _cancelling(title: str, cells: set[str], *, is_of_labels: bool) -> set[str]:
+    subject = FILLERS.sub("", _words(title)).strip()
+    noes = {cell for cell in cells if cell.lower() in NO}
+    if CANCELS.fullmatch(subject) or subject == "absent":
+        return {cell for cell in cells - noes if cell.lower() not in EMPTY}
+    found = {cell for cell in cells if len(cell) < 20 and CANCELS.fullmatch(_words(cell).removesuffix(" label"))}
+    if ALLOWS.fullmatch(subject) and any(cells):
+        found |= cells & {""}
+    return found | noes if is_of_labels or CONFIRMS.fullmatch(subject) else found
 
 
 def _words(text: str) -> str:

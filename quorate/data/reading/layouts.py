@@ -7,6 +7,7 @@ from pathlib import Path
 
 from quorate.data.findings import Finding, left_out
 from quorate.data.images import Images, Part
+from quorate.data.reading import document
 from quorate.data.reading.file_tree import FileTree, list_files
 from quorate.data.reading.formats import named_table
 from quorate.data.reading.other_sources import other_source, refuse_other_source
@@ -14,6 +15,7 @@ from quorate.data.reading.part_names import part_named
 from quorate.data.reading.path_patterns import Fields, PathPattern, first_match, has_fields
 from quorate.data.train_test_split import complete_split
 from quorate.infra.formats import json_tables
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import DataError
 
 
@@ -83,7 +85,10 @@ def with_split(images: Images, names: Mapping[str, Part]) -> Images:
     if not names:
         return images
     if "train" not in names.values():
-        raise DataError(f"the split has no training images, only {' and '.join(sorted(names))}")
+        hint = advise(
+            "an image in two parts counts for the later one; to ignore the split, add {}", Flag("role", {"split": None})
+        )
+        raise DataError(f"the split has no training images, only {' and '.join(sorted(names))}", hint=hint)
     return replace(images, parts=()) if set(names.values()) == {"train"} else complete_split(images, names)
 
 
@@ -91,7 +96,8 @@ def matching_files(pattern: Path, *, reads_json: bool = False) -> dict[Path, Fie
     """The files that a pattern stands for, such as `{split}.csv`; else that one file. Raises DataError."""
     if os.path.lexists(pattern) or not has_fields(str(pattern)):
         is_json = pattern.suffix.lower() in json_tables.SUFFIXES
-        if not (is_json and (reads_json or (os.path.isfile(pattern) and named_table(pattern, None)))):
+        may_be_named = pattern.suffix.lower() in document.SUFFIXES and os.path.isfile(pattern)
+        if not ((is_json and reads_json) or (may_be_named and named_table(pattern, None))):
             refuse_other_source(pattern)
         return {pattern: {}}
     start = next(i for i, name in enumerate(pattern.parts) if has_fields(name) or "*" in name)

@@ -1,6 +1,5 @@
 """Names the cells for which a column was not taken, or that have turned one class per image into several labels."""
 
-import re
 from collections.abc import Iterator, Sequence
 
 from quorate.data.findings import Finding
@@ -8,7 +7,7 @@ from quorate.data.images import Images
 from quorate.data.reading.cells import FLAGS, is_unknown
 from quorate.data.reading.part_names import part_named
 from quorate.data.reading.recipe import Recipe
-from quorate.data.reading.tables import ANNOTATOR, plain
+from quorate.data.reading.tables import plain
 from quorate.discovery.propose.columns import ROLE_NAMES
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.sheets import Sheet
@@ -22,8 +21,6 @@ RARE = 0.1
 FEW_OTHERS = 2
 """A column of 0 and 1 may also have this many other values, such as `u` and `maybe`."""
 
-RATER = re.compile(r"annotator|(?<![a-z])(rater|reader|label+er|grader|reviewer|rad_id)", re.IGNORECASE)
-
 
 def odd_cells(recipe: Recipe, images: Images, files: Files) -> list[Finding]:
     """Warnings about the main table of a recipe that `init` has proposed."""
@@ -33,17 +30,8 @@ def odd_cells(recipe: Recipe, images: Images, files: Files) -> list[Finding]:
     columns = (own for columns, _ in family.members for own in _unused_columns(columns.sheet, recipe, files.choices))
     findings = list(dict(columns).values())
     if recipe.target == "labels" and "labels" not in files.choices.columns:
-        findings += list(_other_annotators(family.members[0][0].sheet)) or _rare_lists(images)
+        findings += _rare_lists(images)
     return findings
-
-
-def _other_annotators(sheet: Sheet) -> Iterator[Finding]:
-    """A warning if the rows of one image differ in a column such as `rater`, so that disagreements count as labels."""
-    paths = sheet.values(sheet.path)
-    for place, title in enumerate(sheet.header if ANNOTATOR not in map(plain, sheet.header) else ()):
-        if RATER.search(title) and len(set(zip(paths, sheet.values(place), strict=True))) > len(set(paths)):
-            text = f"an image gets the labels of all its rows, even where those of each {title!r} disagree"
-            yield Finding("annotators disagree", text, f"to leave such images out, rename that column to {ANNOTATOR}")
 
 
 def _unused_columns(sheet: Sheet, recipe: Recipe, choices: Choices) -> Iterator[tuple[str, Finding]]:

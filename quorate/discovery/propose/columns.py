@@ -30,7 +30,7 @@ from quorate.data.reading.selection_column import says_how_chosen
 from quorate.data.reading.stored_hashes import BOOKKEEPING
 from quorate.data.reading.tables import ANNOTATOR, caption_series, column_indices, is_group_name, plain
 from quorate.data.selection import GROUP_COLUMN, SELECTION_COLUMN
-from quorate.discovery.options import Answer, Option, Question
+from quorate.discovery.options import Answer, Disagreement, Option, Question
 from quorate.discovery.propose.rivals import has_classes, label_names, rival_columns
 from quorate.discovery.propose.sheets import Sheet, sample, unsaved_formulas
 from quorate.discovery.propose.titles import Title, label_rank, title_of, title_words
@@ -61,6 +61,9 @@ NO_FINDING = re.compile(r"no[ _-]?findings?")
 
 NO_LABEL_NAMES = ("sex", "gender")
 """Columns that often have 0 and 1 beside those of the labels."""
+
+RATER = re.compile(r"(?<![a-z])(rater|reader|label+er|grader|reviewer|rad_id)", re.IGNORECASE)
+"""The title of a column that may say who gave a label. The rows of an image may then be opinions."""
 
 MOST_OPTIONS = 6
 _FEW_VALUES, _MANY_VALUES = 9, 12
@@ -203,17 +206,34 @@ class Columns:
             return None
         sheet, role = self.whole, "label" if "label" in self.roles else "labels"
         rivals = rival_columns(sheet, column, self._free, self._known)[: MOST_OPTIONS - 1]
-        answers = [self.answer(role, own) for own in (column, *rivals)]
+        own, *others = (self.answer(role, place) for place in (column, *rivals))
         if self._title(column).is_of_a_model or {"class", "probability"} <= set(sheet.header[column:]):
             message = f"{sheet.file}: the column {sheet.header[column]!r} seems to hold the answers of a model"
             without = Option(exclude=(literal(sheet.file.name),)), "if the table lies among class folders"
-            return Question(message, [*answers[1:], (answers[0][0], "if you have checked them"), without])
-        titles = " and ".join(repr(sheet.header[own]) for own in (column, *rivals))
-        return (
-            Question(f"{sheet.file}: the columns {titles} may have the classes, but disagree", answers)
-            if rivals
-            else None
-        )
+            return Disagreement(message, [*others, (own[0], "if you have checked them"), without])
+        titles = [sheet.header[place] for place in (column, *rivals)]
+        if role == "label" and (marked := self._contradicting_marks(column)):
+            titles.append(marked)
+            others.append((Option(roles={"class": (marked,)}), ""))
+        message = f"{sheet.file}: the columns {' and '.join(map(repr, titles))} may have the classes, but disagree"
+        return Disagreement(message, [own, *others]) if others else None
+
+    def _contradicting_marks(self, column: int) -> str:
+        """The columns that are called like the classes, as `--role` joins them, if one says no to a row's class."""
+        labels = list(map(label_names, self.sheet.values(column)))
+        classes = set(labels)
+        marks = {name: i for i in self._free if (name := label_names(self.sheet.header[i])) in classes}
+        cells = ((name, pair) for name, i in marks.items() for pair in zip(self.sheet.values(i), labels, strict=True))
+        says_no = any(label == name and FLAGS.get(cell.lower()) is False for name, (cell, label) in cells)
+        return "+".join(self.sheet.header[i] for i in marks.values()) if says_no and len(marks) > 1 else ""
+
+    def _doubt_about_rows(self) -> DataError | None:
+        """Asks if rows give more than a few images different classes. These may be corrections, or several labels."""
+        if "label" not in self.roles or self._known or not self._rows_differ(column := self.roles["label"]):
+            return None
+        message = f"{self.sheet.file}: several rows give an image different classes in {self.sheet.header[column]!r}"
+        gives = "each image has all of them; if not, keep only its right row, or say who gave it in a column annotator"
+        return Question(message, [(Option(columns={"labels": self.sheet.header[column]}), gives)])
 
     def answer(self, role: str, column: int) -> Answer:
         """The option that gives a column a role, with its group and some of its values."""
@@ -288,7 +308,7 @@ class Columns:
             answers = [(Option(columns={"path": sheet.header[i]}), "") for i in (sheet.path, sheet.rival)]
             return Question(f"{sheet.file}: which column names the images?", answers)
         if self.labels:
-            return self._doubt_about_labels()
+            return self._doubt_about_labels() or self._doubt_about_rows()
         if error := unsaved_formulas(sheet.file, sheet.rows):
             return error
         message = f"{sheet.file}: which column has the classes?"
@@ -414,7 +434,7 @@ class Columns:
         return "labels" if self._has_several_labels(column) else "label"
 
     def _has_several_labels(self, column: int) -> bool:
-        """Whether cells list several labels, or one annotator has given more than a few images different ones."""
+        """Whether cells list several labels, or rows do below a title such as `labels`."""
         sheet, cells = self.sheet, self.sheet.values(column)
         if sheet.export and sheet.export.has_several_labels and sheet.header[column] == sheet.export.label:
             return True
@@ -424,6 +444,11 @@ class Columns:
         separators = re.compile(r"^\[|[|;,]|^$" if is_plural else r"^\[|\|")
         if any(separators.search(cell) or CHOICES.fullmatch(cell) for cell in set(cells)):
             return True
+        return is_plural and not any(map(RATER.search, sheet.header)) and self._rows_differ(column)
+
+    def _rows_differ(self, column: int) -> bool:
+        """Whether one annotator has given more than a few images different labels."""
+        sheet, cells = self.sheet, self.sheet.values(column)
         annotators = sheet.values(column_indices(sheet.header).get(ANNOTATOR, sheet.path))
         rows = zip(sheet.values(sheet.path), annotators, cells, strict=True)
         answers = {(path, annotator, reading(cell)) for path, annotator, cell in rows if cell not in NO_LABEL}

@@ -125,7 +125,7 @@ class JoinSearch:
             is_part = (may_be_part or are_words) and is_unique and len(shared) >= NEARLY_ALL * (len(keys) - join.header)
             share = sum(key in keys for key in target.sampled_keys) / len(target.sampled_keys)
             fits = share >= SOME and (are_words or likeness >= (SOME if is_named and is_unique else NEARLY_ALL))
-            above = None if len(keys) == len(cells) or not fits else _folder_above(sheet, column, target, targets)
+            above = _folder_above(sheet, column, target, targets, is_unique=len(keys) == len(cells)) if fits else None
             if above:
                 title = (sheet.rows[0] if join.header else sheet.header)[above[0]]
                 join = join.model_copy(update={"key": (title, *join.key), "matches": f"{above[1]}+{target.source}"})
@@ -160,14 +160,21 @@ def _sheet(file: Path, encoding: str | None, separators: Sequence[str]) -> Sheet
     return Sheet(file, numbered(max(map(len, rows), default=0)), rows)
 
 
-def _folder_above(sheet: Sheet, key: int, target: Field, targets: Sequence[Field]) -> tuple[int, str] | None:
-    """For ids that begin anew at each owner: the column that tells their rows apart, and its level of folders."""
-    for column in range(min(MOST_KEYS, len(sheet.header))):
+def _folder_above(
+    sheet: Sheet, key: int, target: Field, targets: Sequence[Field], *, is_unique: bool
+) -> tuple[int, str] | None:
+    """For ids that begin anew at each owner: the column that tells their rows apart, and its level of folders.
+
+    is_unique: no two rows have one id. The folders must then repeat some, and a further column must remain.
+    """
+    for column in (own for own in range(min(MOST_KEYS, len(sheet.header))) if own != key):
         names = set(map(key_of, set(sheet.values(column)[1:])))
         pairs = set(zip(sheet.values(column), sheet.values(key), strict=True))
         for folder in targets if len(pairs) == len(sheet.rows) else ():
             if re.fullmatch(r"folder\d+", str(folder.source)) and folder is not target and names <= folder.keys:
-                return column, str(folder.source)
+                places = {own for own in zip(folder.values, target.values, strict=True) if all(own)}
+                if not is_unique or (len(places) > len(target.counts) and len(sheet.header) > 2):
+                    return column, str(folder.source)
     return None
 
 

@@ -10,12 +10,12 @@ from quorate.data.reading.cells import CHOICES, FLAGS, MAYBE_MISSING, NO_LABEL
 from quorate.data.reading.fields import fits_pattern
 from quorate.data.reading.path_patterns import literal
 from quorate.data.reading.tables import plain, table_files
-from quorate.discovery.options import Option, Question
+from quorate.discovery.options import Disagreement, Option, Question
 from quorate.discovery.propose.sheets import Sheet
 from quorate.discovery.propose.titles import title_of
 from quorate.discovery.reading import Choices, Reading
 from quorate.infra.terminal.formatting import counted, listed
-from quorate.schemas.names import alike, matching_name, reading, separator_variants
+from quorate.schemas.names import alike, matching_name, normalise_name, reading, separator_variants
 
 GAPS = MAYBE_MISSING - {"None"}
 """Cells that contradict no label. `None` may mean that there is no finding."""
@@ -28,7 +28,13 @@ def rival_columns(sheet: Sheet, label: int, others: Sequence[int], known: frozen
     """Return those of the other columns that could have the labels too, and say something else about some image."""
     labels = sheet.values(label)
     classes = known.union(*map(label_names, set(labels)))
-    named = (i for i in others if not title_of(sheet, i).is_of_a_model)
+    named = [i for i in others if not title_of(sheet, i).is_of_a_model]
+    if sheet.export:  # where an annotator gave no answer, a label may be one that was imported
+        gaps = (
+            i for i in named if any(label and not cell for cell, label in zip(sheet.values(i), labels, strict=True))
+        )
+        if found := [i for i in gaps if has_classes(sheet.values(i), classes - FLAGS.keys())]:
+            return found
     return [i for i in named if _disagrees(sheet.values(i), labels, classes, is_named=title_of(sheet, i).names_labels)]
 
 
@@ -73,7 +79,7 @@ def refuse_contradiction(best: Reading, others: Sequence[Reading]) -> None:
             path = differing[0]
             message = f"{_source(best)} and {_source(other)} disagree on {counted(len(differing), 'image')}"
             answers = [(_choosing(best, other), _source(best)), (_choosing(other, best), _source(other))]
-            raise Question(f"{message}: {path} is {best.labels[path]!r} or {other.labels[path]!r}", answers)
+            raise Disagreement(f"{message}: {path} is {best.labels[path]!r} or {other.labels[path]!r}", answers)
 
 
 def _differing(best: Reading, other: Reading) -> list[str]:
@@ -101,6 +107,7 @@ def _choosing(wanted: Reading, other: Reading) -> Option:
 
 def refuse_similar_names(classes: Collection[str], choices: Choices) -> None:
     """Raise Question for classes such as `oak tree` and `Oak_Tree`. classes: the commonest first."""
+    classes = list(dict.fromkeys(map(normalise_name, classes)))
     patterns = [old for old in choices.classes if "*" in old]
     renamed = {matching_name(old, classes): new for old, new in choices.classes.items()}
     unwanted = set(map(reading, choices.drop))

@@ -11,7 +11,7 @@ from quorate.data.images import Part
 from quorate.data.reading.image_index import ImageIndex
 from quorate.data.reading.part_names import part_named
 from quorate.data.reading.path_patterns import Fields, literal
-from quorate.data.reading.row_images import ByPath, without_namesakes
+from quorate.data.reading.row_images import ByPath, Match, without_namesakes
 from quorate.data.reading.table_paths import TablePaths
 from quorate.data.reading.table_scope import of_own_folder, of_own_part
 from quorate.discovery.options import Answer, Option, Question
@@ -36,7 +36,8 @@ class Row:
 
     def question(self, table: Path) -> DataError:
         """Asks which folder the table means."""
-        return Question(f"{table}: a row may mean {self.path} or {self.rival}", _as_layouts(self.path, self.rival))
+        answers = [*_as_layouts(self.path, self.rival), (Option(match="path"), "neither: its file is missing")]
+        return Question(f"{table}: a row may mean {self.path} or {self.rival}", answers)
 
 
 def rival_folders(sheet: Sheet, fields: Fields, index: ImageIndex) -> list[Answer]:
@@ -48,11 +49,11 @@ def _as_layouts(*paths: str) -> list[Answer]:
     return [(Option(layout=(f"{literal(dirname(path))}/*".removeprefix("/"),), match="name"), "") for path in paths]
 
 
-def rows_of(columns: Columns, fields: Fields, index: ImageIndex) -> Iterator[Row]:
+def rows_of(columns: Columns, fields: Fields, index: ImageIndex, match: Match | None) -> Iterator[Row]:
     """The rows that name an image. fields: what the table's path says."""
     sheet, paths = columns.sheet, TablePaths(columns.sheet.file.parent)
     cells, root = sheet.values(sheet.path), os.path.join(index.root, "")
-    rows = zip(cells, columns.labels or [""] * len(cells), _matches(sheet, fields, index), strict=True)
+    rows = zip(cells, columns.labels or [""] * len(cells), _matches(sheet, fields, index, match), strict=True)
     for cell, label, (path, is_unique, rival) in rows:
         if path:
             is_exact = not sheet.folders and str(paths.find(cell)) == root + path.replace("/", os.sep)
@@ -64,10 +65,12 @@ def images_of(columns: Columns, fields: Fields, index: ImageIndex) -> list[str]:
     return [path for path, _, _ in _matches(columns.whole, fields, index)]
 
 
-def _matches(sheet: Sheet, fields: Fields, index: ImageIndex) -> Iterator[tuple[str, bool, str]]:
+def _matches(
+    sheet: Sheet, fields: Fields, index: ImageIndex, match: Match | None = None
+) -> Iterator[tuple[str, bool, str]]:
     """For each row its image, whether it fits no other, and another that fits just as well."""
     cells = sheet.values(sheet.path)
-    found = _candidates(cells, sheet.file.parent, index)
+    found = _candidates(cells, sheet.file.parent, index, match)
     several = {cell: paths for cell, paths in found.items() if len(paths) > 1}
     meant = of_own_part(of_own_folder(several, sheet.file, index.root, fields), sheet.file, index.root, fields)
     for cell in cells:
@@ -75,9 +78,9 @@ def _matches(sheet: Sheet, fields: Fields, index: ImageIndex) -> Iterator[tuple[
         yield "".join(paths[:1]), cell not in several, "".join(paths[1:2])
 
 
-def _candidates(cells: Sequence[str], folder: Path, index: ImageIndex) -> dict[str, Sequence[str]]:
+def _candidates(cells: Sequence[str], folder: Path, index: ImageIndex, match: Match | None) -> dict[str, Sequence[str]]:
     by_path = ByPath(dict.fromkeys(cells), folder, index).found
-    if all(by_path.values()):
+    if match == "path" or all(by_path.values()):
         return dict(by_path)
     return without_namesakes({cell: paths or (index.named(cell) if cell else []) for cell, paths in by_path.items()})
 

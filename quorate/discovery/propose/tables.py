@@ -10,6 +10,7 @@ from pathlib import Path
 from posixpath import basename, splitext
 from typing import NamedTuple
 
+from quorate.data.reading import document
 from quorate.data.reading.fields import MAIN, Column, Flags
 from quorate.data.reading.file_tree import FileTree
 from quorate.data.reading.formats import named_table
@@ -32,7 +33,8 @@ from quorate.infra.formats.tables import WrongEncoding
 from quorate.schemas.errors import DataError
 
 TABLE_NAME = re.compile(r".*\.(csv|tsv|txt|lst|xls[xmb]?|ods)|.*results_\d+\.token", re.IGNORECASE)
-JSON_NAME = re.compile(r".*\.jsonl?", re.IGNORECASE)
+JSON_NAME = re.compile(r".*\.(jsonl?|ndjson)", re.IGNORECASE)
+FORMAT_NAME = re.compile(rf".*({'|'.join(map(re.escape, document.SUFFIXES))})", re.IGNORECASE)
 JOINED_NAME = re.compile(f"{TABLE_NAME.pattern}|{JSON_NAME.pattern}", re.IGNORECASE)
 NOT_LABELS = re.compile(r"submission|predictions?|readme|licen[sc]e|requirements", re.IGNORECASE)
 CLEAR_LABEL = re.compile(r"label|class|diagnosis|dx|target", re.IGNORECASE)
@@ -176,7 +178,7 @@ class TableSearch:
         """The reading of some tables, each with the fields of its path. file: their path or pattern."""
         tables = sorted(united(tables), key=lambda own: not own[0].has_several_labels)  # a short one may show one each
         first, fields = tables[0]
-        rows = [row for columns, own in tables for row in rows_of(columns, own, self.index)]
+        rows = [row for columns, own in tables for row in rows_of(columns, own, self.index, self.choices.match)]
         paths = [row.path for row in rows]
         levels = levels_of(self.tree.root, paths) if len({path.count("/") for path in paths}) == 1 else []
         labelling = _score_of_labelling(file, tables)
@@ -214,7 +216,7 @@ class TableSearch:
 
     def _open_all(self) -> dict[str, Columns]:
         found, misses = {}, Counter[str]()
-        for path in (*tables_among(self.tree), *self._json_files()):
+        for path in (*tables_among(self.tree), *self._in_formats()):
             if misses[shape(path)] >= MOST_ALIKE:
                 continue
             try:
@@ -227,10 +229,10 @@ class TableSearch:
             misses[shape(path)] += columns is None and path.lower().endswith("xlsx")
         return found
 
-    def _json_files(self) -> Iterator[str]:
-        """The JSON files in a named format. Other ones only give fields."""
+    def _in_formats(self) -> Iterator[str]:
+        """The files in a named format that are no tables. Other JSON files only give fields."""
         wants_captions = "caption" in self.choices.columns or not self.choices.names_classes
-        for path in tables_among(self.tree, JSON_NAME):
+        for path in tables_among(self.tree, FORMAT_NAME):
             try:
                 table = named_table(self.tree.root / path, self.choices.encoding)
             except BrokenJson as e:
@@ -294,7 +296,7 @@ class TableSearch:
         is_exact = all(row.is_exact for row in rows)
         if PathPattern(layout).fields or (levels and not is_exact and not all(row.is_unique for row in rows)):
             return replace(with_root, layout=(layout,))
-        return recipe if is_exact else with_root
+        return recipe if is_exact and not self.choices.root else with_root
 
 
 def tables_among(tree: FileTree, name: re.Pattern[str] = TABLE_NAME) -> list[str]:

@@ -11,7 +11,7 @@ from quorate.data.images import Images
 from quorate.discovery.check.trial import Trial, read, read_with_groups
 from quorate.discovery.check.unused_tables import short_path
 from quorate.discovery.decision import Decision
-from quorate.discovery.options import Option, Question
+from quorate.discovery.options import Disagreement, Option, Question
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.search import best_reading
 from quorate.discovery.reading import Choices, Reading
@@ -44,6 +44,7 @@ class CentralReading:
 def read_central_test(source: CentralSource, owned: Decision, cache: Path) -> CentralReading:
     """Take the first reading that fits the owners' images. Raises DataError, ConfigError."""
     path = Path(os.path.abspath(source.path))
+    _refuse_disagreement(path, owned, cache)
     errors = []
     for choices in _likely_choices(owned):
         try:
@@ -55,6 +56,18 @@ def read_central_test(source: CentralSource, owned: Decision, cache: Path) -> Ce
     if isinstance(error, Question) and not all(own.match or own.keep or own.drop for own, _ in error.answers):
         raise DataError(error.message, hint="lay the central test set out like the owners' images")
     raise error
+
+
+def _refuse_disagreement(path: Path, owned: Decision, cache: Path) -> None:
+    """Raise DataError if the test set has two sources of classes, and the user has chosen neither."""
+    if owned.files.choices.names_classes:
+        return
+    try:
+        best_reading(Files(path, _plain_choices(owned)), cache)
+    except Disagreement as e:
+        raise DataError(e.message, hint="remove the wrong one from the central test set") from None
+    except ConfigError, DataError:  # other choices may fit
+        return
 
 
 def _plain_choices(owned: Decision) -> Choices:

@@ -62,7 +62,7 @@ def read(document: Document) -> Export | None:
 
 def _parsed(document: Document, *, is_meant: bool) -> Any:
     """The value of a file that the document has not parsed. Raises BrokenJson."""
-    if b'"bbox"' in document.data and not is_meant:
+    if document.has_boxes and not is_meant:
         return None
     try:
         return json_tables.parse(document.data)

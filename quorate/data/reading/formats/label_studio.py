@@ -7,24 +7,43 @@ from urllib.parse import unquote
 
 from quorate.data.reading.document import Document, Export, Record
 from quorate.infra.formats.json_tables import ALL_CHOICES
+from quorate.schemas.errors import DataError
 
 ADDRESS = re.compile(r"(?:https?://[^/]+)?/data/(?:(?:local-files/)?\?d=(?P<local>.*)|upload/.*)")
 """How it names a local file, whose path is percent-encoded, or an uploaded one, which has lost its folders."""
 
 BOOKKEEPING = {"id", "annotation_id", "annotator", "created_at", "updated_at", "lead_time"}
 
+PREFILLED = re.compile(r"label|class|predict", re.IGNORECASE)
+"""A key of a task's data that was imported with it, and is no annotator's answer."""
+
 
 def read(document: Document) -> Export | None:
-    """Return a record for each annotation that was not cancelled."""
+    """Return a record for each annotation that was neither cancelled nor rejected. Raises DataError."""
     first = document.first
     is_full = isinstance(first.get("data"), dict) and isinstance(first.get("annotations"), list)
     if not (image := _image_key(first["data"] if is_full else first, is_sure=is_full or "annotation_id" in first)):
         return None
-    records = [own for task in document.records for own in _annotations(task)] if is_full else document.records
+    records, controls = _of_tasks(document) if is_full else _of_rows(document.records, image)
     records = [record and record | {image: _path(record.get(image))} for record in records]
-    given = first["data"].keys() if is_full else ()
-    controls = {key for record in records for key in record} - {image, *given, *BOOKKEEPING}
     return Export("Label Studio", records, image, _label_key(controls, records))
+
+
+def _of_rows(rows: list[Record], image: str) -> tuple[list[Record], set[str]]:
+    """The rows without the open tasks, which lack the id that others have; and the keys that may be controls."""
+    has_ids = any(row.get("annotation_id") for row in rows)
+    records = [row if row.get("annotation_id") or not has_ids else {} for row in rows]
+    return records, {key for row in rows for key in row} - {image, *BOOKKEEPING}
+
+
+def _of_tasks(document: Document) -> tuple[list[Record], set[str]]:
+    """The annotations as JSON-MIN has them, and the controls. Raises DataError."""
+    pairs = [(task, own) for task in document.records for own in _dicts(task.get("annotations")) if _counts(own)]
+    controls = {control for _, annotation in pairs for control, _ in _choices(annotation)}
+    if not controls:
+        hint = "label the images with a control Choices or Taxonomy"
+        raise DataError(f"{document.file}: no annotation of Label Studio gives a whole image a class", hint=hint)
+    return [_data(task, controls) | _record(annotation) for task, annotation in pairs], controls
 
 
 def _image_key(data: Record, *, is_sure: bool) -> str:
@@ -37,21 +56,35 @@ def _path(address: Any) -> Any:
     return unquote(found["local"]) if found and found["local"] else address
 
 
-def _annotations(task: Record) -> Iterator[Record]:
-    """The annotations of a task, as JSON-MIN has them."""
-    for annotation in _dicts(task.get("annotations")):
-        if not annotation.get("was_cancelled"):
-            person = annotation.get("completed_by")
-            annotator = person.get("id") if isinstance(person, dict) else person
-            data = next(iter(_dicts([task.get("data")])), {})
-            yield data | {"annotation_id": annotation.get("id"), "annotator": annotator} | dict(_choices(annotation))
+def _counts(annotation: Record) -> bool:
+    reviews = _dicts(annotation.get("reviews"))
+    is_rejected = annotation.get("last_action") == "rejected" or (reviews and reviews[-1].get("accepted") is False)
+    return not (annotation.get("was_cancelled") or is_rejected)
+
+
+def _data(task: Record, controls: set[str]) -> Record:
+    data = next(iter(_dicts([task.get("data")])), {})
+    return {key: value for key, value in data.items() if key not in controls and not PREFILLED.search(key)}
+
+
+def _record(annotation: Record) -> Record:
+    person = annotation.get("completed_by")
+    annotator = person.get("id") if isinstance(person, dict) else person
+    return {"annotation_id": annotation.get("id"), "annotator": annotator} | dict(_choices(annotation))
 
 
 def _choices(annotation: Record) -> Iterator[tuple[str, Any]]:
+    """The answer of each control about the whole image. One about a region has coordinates too."""
     for result in _dicts(annotation.get("result")):
-        match result:
-            case {"from_name": str(control), "value": {"choices": list(choices)}} if choices:
-                yield control, {"choices": choices} if choices[1:] else choices[0]
+        match result.get("value"):
+            case {"choices": list(names), **region} if not region:
+                pass
+            case {"taxonomy": list(branches), **region} if not region:
+                names = [own[-1] for own in branches if isinstance(own, list) and own]
+            case _:
+                continue
+        if names:
+            yield str(result.get("from_name")), {"choices": names} if names[1:] else names[0]
 
 
 def _dicts(values: Any) -> list[Record]:

@@ -1,5 +1,6 @@
 """The image labels of Open Images. Each row is a label that somebody checked, and `Confidence` 0 says it is absent."""
 
+import re
 from collections import Counter
 from pathlib import Path
 
@@ -8,6 +9,7 @@ from quorate.infra.formats.tables import open_table
 from quorate.schemas.errors import DataError
 
 OWN_KEYS = {"ImageID", "LabelName", "Confidence"}
+ID = re.compile(r"[0-9a-f]{16}")
 IS_PRESENT = {"1": True, "1.0": True, "0": False, "0.0": False}
 
 
@@ -16,9 +18,19 @@ def read(document: Document) -> Export | None:
     if not document.first.keys() >= OWN_KEYS:
         return None
     names = _names(document.file.parent)
-    rows = enumerate(document.records, start=2)
+    disputed = _disputed(document.records)
+    rows = enumerate(({} if str(row.get("ImageID")) in disputed else row for row in document.records), start=2)
     records = [row and _record(row, names, f"{document.file}: row {number}") for number, row in rows]
-    return Export("Open Images", records, "ImageID", "LabelName", has_several_labels=True, has_unique_names=True)
+    are_ids = all(ID.fullmatch(str(row.get("ImageID"))) for row in records if row)
+    return Export("Open Images", records, "ImageID", "LabelName", has_several_labels=True, has_unique_names=are_ids)
+
+
+def _disputed(rows: list[Record]) -> set[str]:
+    """The images with a label that was verified as both present and absent."""
+    answers = {
+        (str(row.get("ImageID")), str(row.get("LabelName")), IS_PRESENT.get(str(row.get("Confidence")))) for row in rows
+    }
+    return {image for image, label, is_present in answers if is_present and (image, label, False) in answers}
 
 
 def _record(row: Record, names: dict[str, str], at: str) -> Record:

@@ -26,7 +26,8 @@ def _record(task: Record) -> Record:
     image = str(task.get("image", ""))
     if image.startswith("data:"):
         image = str(task.get("path") or meta.get("file", ""))
-    return {"image": image, "label": _label(task), "annotator": task.get("_annotator_id"), "meta": meta}
+    annotator = task.get("_annotator_id") or task.get("_session_id")
+    return {"image": image, "label": _label(task), "annotator": annotator, "meta": meta}
 
 
 def _label(task: Record) -> str:
