@@ -46,6 +46,10 @@ class Option(Choices):
 
     def added_to(self, choices: C) -> C:
         """The choices with this option, which wins."""
+        if "labels" in self.columns:  # it replaces another choice of the labels
+            columns = {role: name for role, name in choices.columns.items() if role != "label"}
+            roles = {role: names for role, names in choices.roles.items() if role != "class"}
+            choices = replace(choices, columns=columns, roles=roles)
         return replace(
             choices,
             layout=self.layout or choices.layout,

@@ -1,6 +1,7 @@
 """The reader stops at labels that may not be meant, and names both readings. `test_sheets.py` has hidden rows."""
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -39,7 +40,7 @@ def numbers(images):
         ("was_cancelled", "False", "True"),
         ("isDeleted", "0", "1"),
         ("exclude", "", "x"),
-        ("Confidence", "1", "0"),
+        ("Confidence", "0.97", "0.00"),
         ("label present", "yes", "no"),
         ("verified", "true", "false"),
         ("assertion", "present", "absent"),
@@ -91,9 +92,12 @@ def test_a_dropped_row_leaves_the_other_labels_of_its_image():
 
 
 @pytest.mark.parametrize("words", [[], ["--role", "class=label"]])
-def test_appended_corrections_are_not_taken_for_further_labels(words):
+def test_appended_corrections_are_not_taken_for_further_labels(words, monkeypatch):
     table("data/labels.csv", "path,label", *(f"{i}.png,{PETS[i % 2]}" for i in NUMBERS), "0.png,dog", "1.png,cat")
     assert answered("data", *words).images.objective == "multi_label"
+    monkeypatch.setattr("quorate.cli.choosing.is_terminal", lambda: True)
+    monkeypatch.setattr("click.prompt", Mock(side_effect=[1]))
+    assert found("data", *words).images.objective == "multi_label"
 
 
 def test_a_column_of_classes_and_columns_of_marks_must_agree():

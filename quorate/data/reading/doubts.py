@@ -156,7 +156,7 @@ def _differ(sets: Sequence[Sequence[TableRow]], name: str) -> bool:
 
 def _cancelling(title: str, cells: set[str], *, is_of_labels: bool) -> set[str]:
     subject = FILLERS.sub("", _words(title)).strip()
-    noes = {cell for cell in cells if cell.lower() in NO}
+    noes = {cell for cell in cells if cell.lower() in NO or re.fullmatch(r"0[.,]0+", cell)}
     if CANCELS.fullmatch(subject) or subject == "absent":
         return {cell for cell in cells - noes if cell.lower() not in EMPTY}
     found = {cell for cell in cells if len(cell) < 20 and CANCELS.fullmatch(_words(cell).removesuffix(" label"))}
