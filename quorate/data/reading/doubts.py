@@ -156,13 +156,16 @@ def _differ(sets: Sequence[Sequence[TableRow]], name: str) -> bool:
 
 def _cancelling(title: str, cells: set[str], *, is_of_labels: bool) -> set[str]:
     subject = FILLERS.sub("", _words(title)).strip()
-    noes = {cell for cell in cells if cell.lower() in NO or re.fullmatch(r"0[.,]0+", cell)}
     if CANCELS.fullmatch(subject) or subject == "absent":
-        return {cell for cell in cells - noes if cell.lower() not in EMPTY}
-    found = {cell for cell in cells if len(cell) < 20 and CANCELS.fullmatch(_words(cell).removesuffix(" label"))}
+        return {cell for cell in cells if not (cell.lower() in EMPTY or _says_no(cell))}
+    found = {cell for cell in cells if CANCELS.fullmatch(cell.lower().replace("_", " ").removesuffix(" label"))}
     if ALLOWS.fullmatch(subject) and any(cells):
         found |= cells & {""}
-    return found | noes if is_of_labels or CONFIRMS.fullmatch(subject) else found
+    return found | set(filter(_says_no, cells)) if is_of_labels or CONFIRMS.fullmatch(subject) else found
+
+
+def _says_no(cell: str) -> bool:
+    return cell.lower() in NO or bool(re.fullmatch(r"0[.,]0+", cell))
 
 
 def _words(text: str) -> str:

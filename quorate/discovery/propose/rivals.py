@@ -21,7 +21,7 @@ GAPS = MAYBE_MISSING - {"None"}
 """Cells that contradict no label. `None` may mean that there is no finding."""
 
 MANY_VALUES = 12
-"""A column with more values than this, and than half of its rows, has no classes."""
+"""A column with more values than this, than half of its rows, and than twice the labels has no classes."""
 
 
 def rival_columns(sheet: Sheet, label: int, others: Sequence[int], known: frozenset[str]) -> list[int]:
@@ -40,14 +40,15 @@ def rival_columns(sheet: Sheet, label: int, others: Sequence[int], known: frozen
 
 def _disagrees(cells: Sequence[str], labels: Sequence[str], classes: frozenset[str], *, is_named: bool) -> bool:
     """Numbers and yes or no need a title that names labels. Codes agree if each stands for one class."""
+    if len(set(cells)) > max(MANY_VALUES, len(cells) // 2, 2 * len(set(labels))):
+        return False
     filled = {pair for pair in zip(cells, labels, strict=True) if pair[0] not in GAPS}
     pairs = {(label_names(cell), label_names(label)) for cell, label in filled}
     pairs = {pair for pair in pairs if pair[0]}
-    values = {names for names, _ in pairs}
     words = classes if is_named else frozenset(name for name in classes if not (name.isdecimal() or name in FLAGS))
     if has_classes([cell for cell, _ in filled], words):
         return any(names != label for names, label in pairs)
-    if not (is_named and values) or len(values) > max(MANY_VALUES, len(cells) // 2):
+    if not (is_named and pairs):
         return False
     pairs = {pair for pair in pairs if pair[1]}
     has_numbers = any(all(name.isdecimal() for own in side for name in own) for side in zip(*pairs, strict=True))
