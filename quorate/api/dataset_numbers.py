@@ -111,13 +111,12 @@ def refuse_unproven_names(numbering: Numbering, given: Names) -> None:
 def refuse_own_counting(all_pools: Sequence[Sequence[Numbering]], given: Names) -> None:
     """Raise DataError if a dataset without names may have numbered only the classes that it has.
 
-    Such numbers begin at 0 and have no gap. So a gap shows that datasets of that type share their numbers.
+    Such numbers begin at 0 and have no gap. A gap in one dataset says nothing about another.
     """
-    nameless = [pool for pool in all_pools if not pool[0].names] if len(all_pools) > 1 else []
-    shared = {type(pool[0].source) for pool in nameless if not _has_no_gap(numbers_of(pool), min(given, default=0))}
-    for pool in (own for own in nameless if type(own[0].source) not in shared):
+    for pool in (own for own in all_pools if not own[0].names):
         numbers = numbers_of(pool)
-        if len(numbers) < len(given) and not any(own.has_vectors or own.is_confirmed(given) for own in pool):
+        is_few = _are_first_few(numbers, given)
+        if is_few and not any(own.has_vectors or own.is_confirmed(given) for own in pool):
             raise DataError(
                 f"{pool[0].where} has only the first {len(numbers)} of the {len(given)} labels in `classes`: they may "
                 f"mean {join_quoted([given[number] for number in numbers])}, or count only the classes that it has",
@@ -128,7 +127,7 @@ def refuse_own_counting(all_pools: Sequence[Sequence[Numbering]], given: Names) 
 def refuse_stale_names(pool: Sequence[Numbering]) -> None:
     """Raise DataError if the labels may have been numbered anew after a few classes were chosen."""
     numbers, names = numbers_of(pool), pool[0].names
-    is_few = 1 < len(numbers) <= len(names) / 2 and _has_no_gap(numbers, 0)
+    is_few = 1 < len(numbers) <= len(names) / 2 and _are_first_few(numbers, names)
     if is_few and not any(own.has_vectors or own.is_confirmed(names) for own in pool):
         used = [names[number] for number in numbers]
         raise DataError(
@@ -138,5 +137,6 @@ def refuse_stale_names(pool: Sequence[Numbering]) -> None:
         )
 
 
-def _has_no_gap(numbers: Collection[int], first: int) -> bool:
-    return set(numbers) == set(range(first, first + len(numbers)))
+def _are_first_few(numbers: Collection[int], names: Names) -> bool:
+    first = min(names, default=0)
+    return len(numbers) < len(names) and set(numbers) == set(range(first, first + len(numbers)))

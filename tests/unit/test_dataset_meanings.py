@@ -132,8 +132,20 @@ def test_the_same_holds_for_the_central_test_set() -> None:
         copy_test(pairs(0, 1), names, CACHE)
 
 
+@pytest.mark.parametrize("others", [{}, {"north": pairs(0, 2)}, {"north": pairs(2)}], ids=["alone", "gap", "last"])
+def test_the_first_few_numbers_are_refused_whatever_other_owners_have(others: dict[str, Any]) -> None:
+    with pytest.raises(DataError, match=r"'south'.* 2 of the 3 "):
+        labels({**others, "south": pairs(0, 1)}, CLASSES)
+
+
+def test_a_gap_in_one_split_does_not_vouch_for_another_owner() -> None:
+    north, south = {"train": pairs(0, 1, 2), "test": pairs(0, 2)}, {"train": pairs(0, 1), "test": pairs(0, 1)}
+    with pytest.raises(DataError, match=r"'south'.* 2 of the 3 "):
+        labels({"north": north, "south": south}, CLASSES)
+
+
 def test_a_gap_a_common_source_or_the_folders_show_that_owners_number_alike() -> None:
-    assert labels({"north": pairs(0, 1), "south": pairs(2)}, CLASSES) == CLASSES
+    assert labels({"north": pairs(0, 2), "south": pairs(1)}, CLASSES) == ["boat", "star", "fish"]
     whole = TensorDataset(torch.rand(4, 3, 8, 8), torch.tensor([0, 1, 2, 0]))
     assert labels({"north": Subset(whole, range(3)), "south": Subset(whole, [3])}, CLASSES) == [*CLASSES, "boat"]
     files = ImageFolder(draw("south", CLASSES[:2])).samples
