@@ -41,6 +41,16 @@ class ClassNames:
         """Return the length of a multi-hot vector; 0 if there are no names."""
         return len(numbering.names or self._numbered)
 
+    def read(self, numbering: Numbering, label: Label) -> Label:
+        """Return the label, as an integer if it is a text such as "0" that `classes` numbers. Raises DataError."""
+        is_number = isinstance(label, str) and label.isdecimal() and 0 in self._numbered
+        if not is_number or self._given.get(str(label), label) == label or label in numbering.names.values():
+            return label
+        if label in self._given.values():
+            message = f"its label {label!r} is both a name in `classes` and the number of {self._given[str(label)]!r}"
+            raise DataError(message, hint="pass integers as labels, or leave out `classes` if the labels are names")
+        return int(label)
+
     def add(self, numbering: Numbering, label: Label) -> str:
         """Note that an item has this label, and return its likely name. Raises DataError if it can have none."""
         if isinstance(label, int) and label not in numbering.names and label not in self._numbered:

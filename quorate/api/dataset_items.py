@@ -94,8 +94,8 @@ class _Reader:
         numbering = self._numbering(source, place, number)
         column, texts = _captions(row[key]) if key.startswith("caption") else self._labels(row[key], numbering)
         image, file = self._image(row, source.file(place))
-        if number is not None:
-            numbering.add_file(number, file)
+        if column == "label" and isinstance(texts[0], int):
+            numbering.add_file(texts[0], file)
         split = self._cell(row, "split")
         split = split and parse_cell("split", split, "")
         return Item(image, column, texts, numbering, self._group(row), split, _likely_roles(row))
@@ -166,12 +166,13 @@ class _Reader:
         if not isinstance(label, Label):
             hint = "pass a name, an integer or a list of these; leave out items without a label"
             raise DataError(f"its label is a {type(label).__name__}", hint=hint)
-        name = self._classes.add(numbering, label)
+        own = self._classes.read(numbering, label)
+        name = self._classes.add(numbering, own)
         try:
             parse_cell("label", name, "")
         except DataError as e:
             raise DataError(e.message, hint=FORMS) from None
-        return label
+        return own
 
 
 def _likely_roles(row: Mapping[str, Any]) -> dict[str, str]:

@@ -230,6 +230,22 @@ def test_a_wrong_rename_is_named() -> None:
     assert ["cats" in warning for warning in names.warnings()] == [True]
 
 
+def test_numbers_written_as_text_are_checked_like_integers() -> None:
+    assert labels({"north": pairs("2", "0", "1")}, CLASSES) == ["star", "boat", "fish"]
+    with pytest.raises(DataError, match=r"'south'.* 2 of the 3 "):
+        labels({"north": pairs("0", "1", "2"), "south": pairs("0", "1")}, CLASSES)
+    files = [(file, str(number)) for file, number in ImageFolder(draw("north", CLASSES)).samples]
+    assert labels({"north": files[:2]}, CLASSES) == CLASSES[:2]
+    with pytest.raises(DataError, match=r"label 0 .*'star'.*folder 'boat'"):
+        labels({"north": files}, CLASSES[::-1])
+
+
+def test_digits_that_are_names_never_shift() -> None:
+    assert labels({"north": pairs("0", "1")}) == labels({"north": pairs("0", "1")}, [*"012"]) == ["0", "1"]
+    with pytest.raises(DataError, match=r"'1'.*'2'.*leave out `classes`"):
+        labels({"north": pairs("1", "2", "3")}, [*"123"])
+
+
 def saved(image: Image.Image, name: str = "a.png", **options: Any) -> str:
     image.save(name, **options)
     return name
