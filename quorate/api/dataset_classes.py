@@ -95,6 +95,7 @@ class ClassNames:
             _refuse_unnamed(numbering, self._numbered if takes_classes else own)
             dataset_numbers.refuse_unproven_names(numbering, self._numbered)
             dataset_numbers.refuse_other_folders(numbering, self._numbered if takes_classes else own)
+            dataset_numbers.refuse_other_names_within(numbering, self._numbered if takes_classes else own)
         if takes_classes:
             return self._numbered
         self._refuse_unlisted(pool)

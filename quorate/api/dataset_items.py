@@ -83,7 +83,7 @@ class _Reader:
         self._source = Source(dataset)
         self._classes = classes
         self._where = where
-        self._numberings: dict[Source, Numbering] = {}
+        self._numberings: dict[tuple[Source, Source], Numbering] = {}
         self._count = 0
 
     def item(self, row: Any, place: int | None) -> Item:
@@ -113,17 +113,26 @@ class _Reader:
         return row, keys[0]
 
     def _numbering(self, source: Source, place: int | None, number: int | None) -> Numbering:
-        """The numbering of a source. It keeps the source's names only while each label is the one that it has there."""
-        if source not in self._numberings:
-            self._numberings[source] = self._classes.numbering(self._where, source.dataset, source.names)
+        """The numbering of a source, or of that part of it which comes from one dataset with other names."""
+        inner, inner_place = source.behind(place, source.names)
+        if (source, inner) not in self._numberings:
+            self._numberings[source, inner] = self._classes.numbering(self._where, source.dataset, source.names)
+            self._numberings[source, inner].within = {} if inner.names == source.names else inner.names
+        numbering = self._numberings[source, inner]
+        if numbering.within and not inner.has_label(inner_place, number):
+            numbering.within = {}
+        self._check_number(numbering, source, place, number)
+        return numbering
+
+    def _check_number(self, numbering: Numbering, source: Source, place: int | None, number: int | None) -> None:
+        """A numbering keeps the source's names only while each label is the one that it has there."""
         is_wrapped = source is not self._source
         original = source.listed_number(place)
-        if original is None and is_wrapped and self._numberings[source].source is source.dataset:
+        if original is None and is_wrapped and numbering.source is source.dataset:
             original = source.read_number(place)
         is_known = number is not None and original is not None
         if (number != original) if is_known else (is_wrapped or source.has_target_transform):
-            self._numberings[source].drop_names(self._source.dataset, is_renumbered=is_known)
-        return self._numberings[source]
+            numbering.drop_names(self._source.dataset, is_renumbered=is_known)
 
     def _image(self, row: Mapping[str, Any], listed: Path | None) -> tuple[ImageFile, Path | None]:
         """The image, and its file if that is known. listed: the file that the dataset has for it."""

@@ -22,6 +22,7 @@ class Numbering:
 
     source: the dataset that has chosen the numbers. names: the dataset's own, by number.
     unproven: its names, if code that we cannot check lies between them and the labels.
+    within: the names of a dataset that it wraps, if it has kept all of its labels.
     has_vectors: its labels were multi-hot vectors, whose length shows that it has all classes.
     """
 
@@ -30,6 +31,7 @@ class Numbering:
     source: Any
     names: Names
     unproven: Names = field(default_factory=dict)
+    within: Names = field(default_factory=dict)
     has_vectors: bool = False
     used: set[Label] = field(default_factory=set)
     _folders: dict[int, str] = field(default_factory=dict)
@@ -93,6 +95,17 @@ def refuse_other_folders(numbering: Numbering, names: Names) -> None:
         raise DataError(
             f"{numbering.where}: label {number} would be called {names[number]!r}, "
             f"but its files lie in the folder {numbering.folders[number]!r}",
+            hint=f"whichever is right, {NAME_THE_ITEMS}",
+        )
+
+
+def refuse_other_names_within(numbering: Numbering, names: Names) -> None:
+    """Raise DataError if a wrapper has kept the labels of a dataset, but numbers the same classes in another way."""
+    own = {number: name for number, name in numbering.within.items() if number in numbering.used}
+    for number in () if numbering.is_confirmed(names) else moved(own, names):
+        raise DataError(
+            f"{numbering.where}: label {number} would be called {names[number]!r}, "
+            f"but it is {own[number]!r} in the dataset within the wrapper",
             hint=f"whichever is right, {NAME_THE_ITEMS}",
         )
 

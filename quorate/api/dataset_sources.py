@@ -52,11 +52,14 @@ class Source:
         self._known = {} if known is None else known
         self._known[id(dataset)] = self
 
-    def behind(self, place: int | None) -> "tuple[Source, int | None]":
-        """Return the first dataset within wrappers that has names, and where it probably has an item; or None."""
+    def behind(self, place: int | None, skipped: Mapping[int, str] | None = None) -> "tuple[Source, int | None]":
+        """Return the first dataset within wrappers that has names, and where it probably has an item; or None.
+
+        skipped: names that do not count.
+        """
         source = self
         for _ in range(MOST_WRAPPERS):
-            if source.names or not (step := source._step(place)):
+            if source.names not in ({}, skipped) or not (step := source._step(place)):
                 break
             inner, place = step
             source = self._known.get(id(inner)) or Source(inner, self._known)
@@ -66,6 +69,11 @@ class Source:
         """Return the file that the dataset lists for an item."""
         file = self._sample(place)[0]
         return Path(file) if isinstance(file, str | os.PathLike) else None
+
+    def has_label(self, place: int | None, number: int | None) -> bool:
+        """Whether an item is known to have this label here."""
+        listed = self.listed_number(place)
+        return number is not None and number == (self.read_number(place) if listed is None else listed)
 
     def listed_number(self, place: int | None) -> int | None:
         """Return the label that the dataset lists for an item, before any code has changed it."""

@@ -246,6 +246,20 @@ def test_digits_that_are_names_never_shift() -> None:
         labels({"north": pairs("1", "2", "3")}, [*"123"])
 
 
+def with_classes(wrapper: Any, classes: Sequence[str] = CLASSES) -> Any:
+    wrapper.classes = classes
+    return wrapper
+
+
+@pytest.mark.parametrize("read", [ImageFolder, on_hub, lambda root: ConcatDataset([ImageFolder(root)] * 2)])
+def test_the_names_of_a_wrapper_must_fit_the_dataset_whose_labels_it_keeps(read: Any) -> None:
+    north, south = ImageFolder(draw("north", CLASSES)), read(draw("south", CLASSES[1:]))
+    with pytest.raises(DataError, match=r"'south'.*label 0 .*'boat'.*'fish'"):
+        labels({"south": with_classes(Wrapper(ConcatDataset([north, south])))})
+    assert set(labels({"south": with_classes(Wrapper(south, relabel=lambda label: label + 1))})) == {"fish", "star"}
+    assert set(labels({"south": with_classes(Wrapper(south), ["Fisch", "Stern"])})) == {"Fisch", "Stern"}
+
+
 def saved(image: Image.Image, name: str = "a.png", **options: Any) -> str:
     image.save(name, **options)
     return name
