@@ -84,6 +84,9 @@ class ClassNames:
         pools = dataset_numbers.pools(self._numberings)
         chosen = {own: names for pool in pools for names in [self._names_of(pool)] for own in pool}
         dataset_numbers.refuse_own_counting(pools, self._numbered)
+        if not any(map(self._takes_classes, pools)):  # else the order of `classes` is meant for other datasets
+            for pool in pools:
+                dataset_numbers.refuse_stale_order(pool, self._numbered)
         self._refuse_other_meanings(chosen)
         return chosen
 

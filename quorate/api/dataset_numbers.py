@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from quorate.api.hugging_face import is_hugging_face
 from quorate.data.class_names import join_quoted
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
@@ -138,9 +139,9 @@ def refuse_own_counting(all_pools: Sequence[Sequence[Numbering]], given: Names) 
 
 
 def refuse_stale_names(pool: Sequence[Numbering]) -> None:
-    """Raise DataError if the labels may have been numbered anew after a few classes were chosen."""
+    """Raise DataError if the labels may have been numbered anew after some classes were left out."""
     numbers, names = numbers_of(pool), pool[0].names
-    is_few = 1 < len(numbers) <= len(names) / 2 and _are_first_few(numbers, names)
+    is_few = len(numbers) > 1 and _are_first_few(numbers, names)
     if is_few and not any(own.has_vectors or own.is_confirmed(names) for own in pool):
         used = [names[number] for number in numbers]
         raise DataError(
@@ -148,6 +149,19 @@ def refuse_stale_names(pool: Sequence[Numbering]) -> None:
             f"may mean {join_quoted(used)}, or have been numbered anew",
             hint=f"if these names are right, pass classes={used!r}; otherwise {NAME_THE_ITEMS}",
         )
+
+
+def refuse_stale_order(pool: Sequence[Numbering], given: Names) -> None:
+    """Raise DataError if a ClassLabel has the given names in another order, because `map` keeps its old names."""
+    names = pool[0].names
+    may_be_stale = any(is_hugging_face(own.source) and not own.is_confirmed(names) for own in pool)
+    if may_be_stale and set(names.values()) == set(given.values()):
+        for number in moved({number: names[number] for number in numbers_of(pool)}, given):
+            raise DataError(
+                f"{pool[0].where}: label {number} is {names[number]!r} in the dataset, but {given.get(number)!r} in "
+                "`classes`; a ClassLabel keeps its names when the labels are numbered anew",
+                hint=f"if the dataset is right, leave out `classes`; otherwise {NAME_THE_ITEMS}",
+            )
 
 
 def _are_first_few(numbers: Collection[int], names: Names) -> bool:

@@ -11,7 +11,7 @@ from typing import Any
 from torch.utils.data import ConcatDataset, Dataset, Subset
 from torchvision.datasets.folder import ImageFolder, default_loader
 
-from quorate.api.hugging_face import class_names, is_hugging_face
+from quorate.api.hugging_face import class_names, is_hugging_face, is_transformed, stored_labels
 
 NAMES = (
     "classes", "class_to_idx", "class_name_to_idx", "idx_to_class", "class_names", "classnames", "label_names",
@@ -119,7 +119,7 @@ class Source:
 
     @cached_property
     def _targets(self) -> Any:
-        return self._column("targets")
+        return stored_labels(self.dataset) if is_transformed(self.dataset) else self._column("targets")
 
     def _column(self, name: str) -> Any:
         """The list, array or tensor with this name, if it has a value for each item."""

@@ -22,6 +22,17 @@ def class_names(features: Any) -> Any:
     return getattr(getattr(label, "feature", label), "names", None)
 
 
+def is_transformed(dataset: Any) -> bool:
+    """Whether this is such a dataset whose rows pass through the user's code, as after `with_transform`."""
+    return is_hugging_face(dataset) and hasattr(dataset, "format") and dataset.format["type"] == "custom"
+
+
+def stored_labels(dataset: Any) -> list[Any] | None:
+    """Return the labels of such a dataset before its transform, or None."""
+    key = next((key for key in ("label", "labels") if key in dataset.features), None)
+    return list(dataset.with_format(None)[key]) if key else None
+
+
 def with_arrays(image: Any) -> Any:
     """Return an image of such a dataset, with an array in place of the nested lists that the library stores."""
     return np.asarray(image) if isinstance(image, list) and image and isinstance(image[0], list) else image
@@ -38,7 +49,7 @@ class PlainDataset:
         images = [key for key, feature in self.features.items() if type(feature).__name__ == "Image"]
         self.image_key = images[0] if len(images) == 1 else "image"
         self._is_stream = not hasattr(dataset, "format")
-        self._is_transformed = not self._is_stream and dataset.format["type"] == "custom"
+        self._is_transformed = is_transformed(dataset)
         self.rows = dataset if self._is_transformed else dataset.with_format(None)
         for key in () if self._is_stream or self._is_transformed else images:
             self.rows = self.rows.cast_column(key, type(self.features[key])(decode=False))

@@ -233,7 +233,9 @@ def test_labels_that_use_only_the_first_few_names_must_be_confirmed() -> None:
         labels(numbered(0, 1))
     assert labels(numbered(0, 1), ["bird", "cat"]) == ["bird", "cat"]
     assert labels(numbered(1, 3)) == ["cat", "dog"]
-    assert len(copied({"north": numbered(0, 1), "south": numbered(2)})) == 3
+    assert len(copied({"north": numbered(0, 1), "south": numbered(3)})) == 3
+    with pytest.raises(DataError, match="3 of the dataset's 4 names"):
+        copied({"north": numbered(0, 1), "south": numbered(2)})
 
 
 def test_classes_that_agree_with_the_dataset_get_no_warning(capsys: pytest.CaptureFixture[str]) -> None:

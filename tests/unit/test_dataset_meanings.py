@@ -260,6 +260,23 @@ def test_the_names_of_a_wrapper_must_fit_the_dataset_whose_labels_it_keeps(read:
     assert set(labels({"south": with_classes(Wrapper(south), ["Fisch", "Stern"])})) == {"Fisch", "Stern"}
 
 
+def test_a_transform_of_hugging_face_that_renumbers_the_labels_gets_the_names_of_classes() -> None:
+    stored = on_hub(draw("north", CLASSES))
+    turned = stored.with_transform(lambda batch: {**batch, "label": [2 - label for label in batch["label"]]})
+    assert labels({"north": turned}, CLASSES[::-1]) == labels({"north": stored.with_transform(dict)}) == CLASSES
+    with pytest.raises(DataError, match="classes="):
+        labels({"north": turned})
+
+
+def test_names_that_map_may_have_left_behind_are_refused() -> None:
+    stored = on_hub(draw("north", CLASSES))
+    with pytest.raises(DataError, match=r"2 of the dataset's 3 names"):
+        labels({"north": stored.filter(lambda row: row["label"] > 0).map(lambda row: {"label": row["label"] - 1})})
+    with pytest.raises(DataError, match=r"label 0 is 'boat' .*'star' in `classes`"):
+        labels({"north": stored.map(lambda row: {"label": 2 - row["label"]})}, CLASSES[::-1])
+    assert labels({"north": stored, "south": pairs(2, 1, 0)}, CLASSES[::-1]) == CLASSES * 2
+
+
 def saved(image: Image.Image, name: str = "a.png", **options: Any) -> str:
     image.save(name, **options)
     return name
