@@ -104,7 +104,7 @@ class ClassNames:
         self._refuse_unlisted(pool)
         self._refuse_namesakes(pool)
         if 0 not in self._numbered:
-            dataset_numbers.refuse_stale_names(pool)
+            dataset_numbers.refuse_stale_names(pool, self._numberings)
         return {number: self._by_dataset(name) for number, name in own.items()}
 
     def _takes_classes(self, pool: Sequence[Numbering]) -> bool:

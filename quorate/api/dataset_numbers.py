@@ -43,6 +43,12 @@ class Numbering:
         return sorted(label for label in self.used if isinstance(label, int))
 
     @property
+    def used_names(self) -> set[str]:
+        """What the dataset itself calls its labels."""
+        texts = {label for label in self.used if isinstance(label, str)}
+        return texts | {self.names[number] for number in self.numbers if number in self.names}
+
+    @property
     def folders(self) -> Names:
         """The folder of each number, if the files lie in class folders; else empty."""
         folders = set(self._folders.values()) - {""}
@@ -138,16 +144,20 @@ def refuse_own_counting(all_pools: Sequence[Sequence[Numbering]], given: Names) 
             )
 
 
-def refuse_stale_names(pool: Sequence[Numbering]) -> None:
-    """Raise DataError if the labels may have been numbered anew after some classes were left out."""
+def refuse_stale_names(pool: Sequence[Numbering], everybody: Sequence[Numbering]) -> None:
+    """Raise DataError if the labels may have been numbered anew after some classes were left out.
+
+    everybody: all numberings, because the advised `classes` must list their classes too.
+    """
     numbers, names = numbers_of(pool), pool[0].names
     is_few = len(numbers) > 1 and _are_first_few(numbers, names)
     if is_few and not any(own.has_vectors or own.is_confirmed(names) for own in pool):
         used = [names[number] for number in numbers]
+        others = sorted({name for own in everybody for name in own.used_names} - set(used))
         raise DataError(
             f"{pool[0].where}: the labels use only the first {len(numbers)} of the dataset's {len(names)} names: they "
             f"may mean {join_quoted(used)}, or have been numbered anew",
-            hint=f"if these names are right, pass classes={used!r}; otherwise {NAME_THE_ITEMS}",
+            hint=f"if these names are right, pass classes={used + others!r}; otherwise {NAME_THE_ITEMS}",
         )
 
 

@@ -277,6 +277,15 @@ def test_names_that_map_may_have_left_behind_are_refused() -> None:
     assert labels({"north": stored, "south": pairs(2, 1, 0)}, CLASSES[::-1]) == CLASSES * 2
 
 
+@pytest.mark.parametrize("read", [ImageFolder, on_hub, lambda root: pairs("moon", "star")])
+def test_the_advised_classes_also_fit_an_owner_with_other_classes(read: Any) -> None:
+    owners = {"north": on_hub(draw("north", CLASSES)).select([0, 1]), "south": read(draw("south", ["moon", "star"]))}
+    with pytest.raises(DataError, match="2 of the dataset's 3 names") as caught:
+        labels(owners)
+    (advised,) = map(ast.literal_eval, re.findall(r"classes=(\[.*?\])", caught.value.hint))
+    assert labels(owners, advised) == ["boat", "fish", "moon", "star"]
+
+
 def saved(image: Image.Image, name: str = "a.png", **options: Any) -> str:
     image.save(name, **options)
     return name
