@@ -310,6 +310,12 @@ CHANGES: dict[str, Callable[[Image.Image], Image.Image]] = {
     "nothing": lambda image: image,
     "squeezed": lambda image: image.resize((24, 24)),
     "cropped": transforms.Compose([transforms.Resize(32), transforms.CenterCrop(28)]),
+    "centre": transforms.CenterCrop(24),
+    "padded": transforms.Pad(6),
+    "padded and resized": transforms.Compose([transforms.Pad(16), transforms.Resize(144)]),
+    "padded and cropped": transforms.CenterCrop(51),
+    "gamma": lambda image: image.point(lambda level: round(255 * (level / 255) ** 4)),
+    "equalised": ImageOps.equalize,
     "grey": ImageOps.grayscale,
     "darker": lambda image: image.point(lambda level: level // 3 + 20),
 }
@@ -322,6 +328,13 @@ def test_other_changes_neither_look_like_a_turn_nor_hide_one(change: str) -> Non
     turned = CHANGES[change](image.transpose(Image.Transpose.TRANSPOSE))
     with pytest.raises(DataError, match="transposed"):
         labels({"north": [(with_meta(turned, file), "cat")]})
+
+
+def test_a_crop_that_looks_like_the_mirrored_middle_is_taken() -> None:
+    middle, wide = picture(0), picture(1, (120, 40))
+    wide.paste(middle, (40, 0))
+    wide.paste(ImageOps.mirror(middle), (0, 0))
+    assert labels({"north": [(with_meta(wide.crop((0, 0, 40, 40)), saved(wide)), "cat")]}) == ["cat"]
 
 
 def test_images_that_cannot_show_a_turn_are_taken() -> None:
