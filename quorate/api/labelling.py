@@ -44,6 +44,7 @@ def next_images(
     model: a run, an export or a result, which helps to choose. to: the table, in place of `labels.csv` in the folder.
     backbone: in place of that of the model, or the one that `init` takes.
     roles: the patients, as in `{"group": "name:1"}`. exclude, columns, encoding, match, keep, drop: as in `init`.
+    If `answers` is a table, `columns`, `match`, `keep`, `drop` and the role `class` concern only that.
     labeller: a name for each of several callers, who then get different images.
 
     Raises ConfigError, DataError, StoreError.
@@ -69,6 +70,7 @@ def next_images(
         choices=Choices.checked((), exclude, columns, None, encoding, roles=roles, match=match, keep=keep, drop=drop),
         is_brief=True,
         labeller=None if labeller is None else str(labeller),
+        has_answers_file=isinstance(answers, str | os.PathLike),
     )
     notices: list[str] = []
     with standard_settings(), open_session(Path(folder), options, settings.read().cache) as session:

@@ -40,7 +40,9 @@ _NOT_OFFERED = {"layout": (), "root": None, "renames": (), "unknown": ()}
 @click.option("--no-browser", is_flag=True, help="Only print the address of the page.")
 @click.option("--role", "roles", multiple=True, metavar="ROLE=FIELD", help="The patients, as for init: group=name:1.")
 @click.option("--exclude", multiple=True, metavar="PATTERN", help="Files or folders to leave out: '*_mask.png'.")
-@click.option("--column", "columns", multiple=True, metavar="ROLE=NAME", help="Of labels or answers: label=grade.")
+@click.option(
+    "--column", "columns", multiple=True, metavar="ROLE=NAME", help="Of --answers, or else the labels: label=grade."
+)
 @click.option("--encoding", metavar="NAME", help="Of a table that is not UTF-8: cp1252.")
 @DOUBTS
 def label(
@@ -73,7 +75,7 @@ def label(
         from quorate.use.labelling.opening import open_session  # noqa: PLC0415
 
         logs.setup("error")
-        options = _options(named, next_file, is_brief=not has_page)
+        options = _options(named, next_file, answers, is_brief=not has_page)
         session = stack.enter_context(open_session(folder, options, settings.read().cache))
         for line in _found(session):
             _say(line)
@@ -82,13 +84,13 @@ def label(
         if answers:
             _take(session, answers.expanduser(), options.choices, is_finished=bool(next_file))
         if next_file:
-            _hand_out(session, next_file.expanduser(), options.choices)
+            _hand_out(session, next_file.expanduser(), answers, options.choices)
     for line in _summary(session):
         _say(line)
     _say_next(session, folder, next_file)
 
 
-def _options(named: dict[str, Any], next_file: Path | None, *, is_brief: bool) -> "Options":
+def _options(named: dict[str, Any], next_file: Path | None, answers: Path | None, *, is_brief: bool) -> "Options":
     from quorate.orchestrator.storage.model_lookup import Wanted  # noqa: PLC0415
     from quorate.use.labelling.classes import split_classes  # noqa: PLC0415
     from quorate.use.labelling.opening import Options  # noqa: PLC0415
@@ -104,6 +106,7 @@ def _options(named: dict[str, Any], next_file: Path | None, *, is_brief: bool) -
         labeller=named["labeller"],
         batch_file=next_file,
         renames=_renames(named["renames"]),
+        has_answers_file=bool(answers),
     )
 
 
@@ -138,12 +141,14 @@ def _take(session: "Session", file: Path, choices: "Choices", *, is_finished: bo
         session.release(answers.source)
 
 
-def _hand_out(session: "Session", file: Path, choices: "Choices") -> None:
+def _hand_out(session: "Session", file: Path, answers: Path | None, choices: "Choices") -> None:
     from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
     from quorate.use.labelling.answers import check_target, write_batch  # noqa: PLC0415
     from quorate.use.labelling.labellers import name_of  # noqa: PLC0415
+    from quorate.use.labelling.opening import without_columns  # noqa: PLC0415
 
-    check_target(session, file, choices)
+    is_taken = answers is not None and answers.expanduser().resolve() == file.resolve()
+    check_target(session, file, choices if is_taken else without_columns(choices))
     with showing_encoding():
         images = session.whole_batch(name_of(file, session.table))
         progress = session.progress()

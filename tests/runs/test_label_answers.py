@@ -218,3 +218,19 @@ def test_a_folder_without_a_readable_image_is_refused_and_gets_no_table():
     assert "amber0.png" in label("--classes", "amber,blue", "--backbone", "tiny", "--next", "batch.csv", code=2)
     assert not BATCH.exists()
     assert {path.name for path in ARCHIVE.iterdir()} == set(names(40))
+
+
+@pytest.mark.parametrize("way", ["--column label=choice", "--role class=choice", "Python"])
+def test_the_column_of_the_answers_concerns_neither_the_table_nor_the_next_batch(way):
+    TABLE.write_text("\n".join(["path,label,class", *(f"{name},{other(name)},{truth(name)}" for name in names(10))]))
+    for _ in range(2):
+        label("--backbone", "tiny", "--batch", "6", "--column", "label=class", "--next", "batch.csv")
+    rows = [f"{row['path']},{other(row['path'])},{truth(row['path'])}" for row in rows_of(BATCH)]
+    Path("export.csv").write_text("\n".join(["path,label,choice", *rows]))
+    if way == "Python":
+        quorate.next_images(ARCHIVE, answers="export.csv", columns={"label": "choice"})
+    else:
+        label("--answers", "export.csv", *way.split(), "--next", "batch.csv")
+    assert "label=class" in label("--answers", "export.csv", "--column", "label=choice")
+    assert [row["class"] == truth(row["path"]) for row in rows_of(TABLE)] == [True] * 16
+    assert [row["label"] for row in rows_of(TABLE)] == [*map(other, names(10)), *[""] * 6]

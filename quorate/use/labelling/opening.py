@@ -12,6 +12,7 @@ from quorate.data.encoding.features import Features
 from quorate.data.findings import Finding, examples, note
 from quorate.data.images import without_garbage_collection
 from quorate.data.path_list import PathList
+from quorate.discovery.options import Question
 from quorate.discovery.propose.search import MOST_OTHERS
 from quorate.discovery.reading import Choices
 from quorate.infra.disk.file_status import is_dir
@@ -52,7 +53,7 @@ class Options:
 
     size: of a batch. model: helps to choose. is_brief: the session makes only one batch.
     labeller: whose batches and answers these are. Without one, a brief session goes by the file of its batch.
-    renames: the new names of some classes.
+    renames: the new names of some classes. has_answers_file: the choices on how to read a table concern only that.
     """
 
     classes: Sequence[str] = ()
@@ -65,6 +66,7 @@ class Options:
     labeller: str | None = None
     batch_file: Path | None = None
     renames: Mapping[str, str] = field(default_factory=dict)
+    has_answers_file: bool = False
 
 
 @contextmanager
@@ -74,16 +76,35 @@ def open_session(folder: Path, options: Options, cache: Path) -> Iterator[Sessio
     options = replace(options, classes=checked_classes(options.classes))
     table = _absolute(options.to) if options.to else folder / TABLE
     _check(folder, table, options)
+    if options.has_answers_file:
+        options = replace(options, choices=replace(without_columns(options.choices), match=None, keep=(), drop=()))
     with ExitStack() as stack:
         log = LogFile(table)
         if options.is_brief:
             labeller = options.labeller or (name_of(options.batch_file, table) if options.batch_file else PYTHON)
         else:
             labeller = stack.enter_context(seated(table, options.labeller))
-        with remembering_files(), without_garbage_collection():
+        with remembering_files(), without_garbage_collection(), _asking_apart(options):
             session = _Opening(folder, table, options, log, cache).session(labeller, stack)
         stack.callback(session.close)
         yield session
+
+
+def without_columns(choices: Choices) -> Choices:
+    """Return the choices without those that name the columns of one table."""
+    return replace(choices, columns={}, roles={role: own for role, own in choices.roles.items() if role != "class"})
+
+
+@contextmanager
+def _asking_apart(options: Options) -> Iterator[None]:
+    """A question about the archive cannot be answered beside a file of answers."""
+    try:
+        yield
+    except Question as e:
+        if not options.has_answers_file:
+            raise
+        hint = advise("first call it without {}, and with {}", Flag("answers"), e.hint)
+        raise DataError(e.message, hint=hint) from None
 
 
 def _absolute(path: Path) -> Path:
