@@ -157,3 +157,51 @@ def test_a_batch_is_held_until_it_comes_back_or_is_abandoned(monkeypatch):
     monkeypatch.setattr(labellers, "HELD_S", 0)
     label("--next", "cara.csv")
     assert len(rows_of(Path("cara.csv"))) == 39
+
+
+def change_the_card():
+    """Move all files away, and give their names to other pictures."""
+    (ARCHIVE / "old").mkdir()
+    for name, new in zip(names(40), names(40, start=41), strict=True):
+        (ARCHIVE / name).rename(ARCHIVE / "old" / name)
+        (draw(Path("card"), new) / new).rename(ARCHIVE / name)
+
+
+def fill(file, answers):
+    save(Path(file), [{"path": f"archive/{name}", "label": own} for name, own in answers.items()])
+
+
+def refusal(file):
+    before = labels_in(TABLE)
+    error = command("label", "archive", "--answers", file).exception
+    assert isinstance(error, quorate.DataError) and labels_in(TABLE) == before
+    return str(error)
+
+
+def test_answers_for_a_path_with_two_contents_count_only_in_their_batch():
+    answers = right(handed_out("first.csv", "--batch", "40"))
+    change_the_card()
+    handed_out("second.csv", "--batch", "80")
+    fill("filled.csv", answers)
+    message = refusal("filled.csv")
+    assert "first.csv" in message and "second.csv" in message
+    fill("first.csv", answers)
+    label("--answers", "first.csv")
+    assert labels_in(TABLE) == {f"old/{name}": own for name, own in answers.items()}
+
+
+@pytest.mark.parametrize("file", ["export.csv", "batch.csv"])
+def test_neither_a_correction_nor_an_old_copy_labels_the_new_content_of_a_path(file):
+    answers = right(handed_out("batch.csv", "--batch", "40"))
+    fill(file, answers)
+    label("--answers", file)
+    change_the_card()
+    handed_out("batch.csv", "--batch", "40")
+    if file == "export.csv":
+        label("--answers", file)
+        answers["amber0.png"] = "blue"
+    fill(file, answers)
+    assert ".png" in refusal(file)
+    fill("batch.csv", new := {name: other_class(truth(name)) for name in answers})
+    label("--answers", "batch.csv")
+    assert labels_in(TABLE) == new | {f"old/{name}": truth(name) for name in answers}

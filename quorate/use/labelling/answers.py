@@ -223,6 +223,7 @@ def _checked(session: Session, given: Sequence[Given], cells: NamedPictures, ski
         place, first = min(errors.items())
         more = f", and {len(errors) - 1:,} more cannot be used" if len(errors) > 1 else ""
         raise DataError(given[place][0] + first.message + more, hint=f"{first.hint}; {_UNCHANGED}")
+    cells.check_is_no_old_copy(len(found))
     return Answers(dict(labels.values()), cells.source)
 
 
