@@ -213,3 +213,19 @@ def test_a_class_is_not_renamed_under_an_open_page():
         answer(session, 1)
         with pytest.raises(ConfigError, match="page"):
             sitting(classes=(), renames={"amber": "gold"})
+
+
+@pytest.mark.parametrize("kind", ["edit", "deletion", "typed label"])
+def test_a_further_save_of_a_spreadsheet_takes_its_change_back(kind):
+    sitting(6)
+    rows = whole_rows(TABLE)
+    expected = labels_in(TABLE)
+    empty = dict.fromkeys(rows[0], "") | {"path": next(name for name in names(40) if name not in expected)}
+    changed = {"edit": corrected(rows), "deletion": rows[1:], "typed label": [*rows, empty | {"label": "blue"}]}[kind]
+    for _ in range(2):
+        save(TABLE, changed)
+        sitting()
+        assert labels_in(TABLE) == {row["path"]: row["label"] for row in changed}
+        save(TABLE, [*rows, empty])
+        sitting()
+        assert labels_in(TABLE) == expected
