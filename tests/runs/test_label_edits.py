@@ -87,7 +87,7 @@ def test_a_typed_row_replaces_a_newer_answer_and_keeps_its_selection():
     assert sorted(rows_of(TABLE), key=str) == sorted(expected, key=str)
 
 
-@pytest.mark.parametrize("place", [0, 9])
+@pytest.mark.parametrize("place", [0, 8])
 def test_a_deleted_row_is_asked_again(place):
     sitting(10)
     rows = whole_rows(TABLE)
@@ -229,3 +229,21 @@ def test_a_further_save_of_a_spreadsheet_takes_its_change_back(kind):
         save(TABLE, [*rows, empty])
         sitting()
         assert labels_in(TABLE) == expected
+
+
+@pytest.mark.parametrize("lost", [1, 3])
+def test_missing_last_rows_are_a_save_that_was_cut_off(lost):
+    sitting(10)
+    expected = rows_of(TABLE)
+    save(TABLE, whole_rows(TABLE)[:-lost])
+    assert expected[-1]["path"] in sitting()
+    assert rows_of(TABLE) == expected
+
+
+def test_a_sorted_table_that_is_cut_off_under_a_page_gets_its_last_row_back():
+    sitting(10)
+    save(TABLE, whole_rows(TABLE)[::-1])
+    with opened(ARCHIVE):
+        expected = rows_of(TABLE)
+        save(TABLE, whole_rows(TABLE)[:-1])
+    assert rows_of(TABLE) == expected

@@ -21,10 +21,11 @@ class Edits:
     """Compares a table with the log. It changes neither, and needs `Labels.updating`.
 
     places: of the rows in the table, by their keys. rows: the changes to log. missing: rows that the table once had.
-    is_partial: these are put back. torn: the place of a row that ends in the middle, and does not count.
+    last: the key of the row with which the table is known to have ended. is_partial: the missing rows are put back.
+    torn: the place of a row that ends in the middle, and does not count.
     """
 
-    def __init__(self, labels: Labels, table: LabelTable) -> None:
+    def __init__(self, labels: Labels, table: LabelTable, last: int | None = None) -> None:
         self._labels = labels
         self._history = labels.history
         self._name = table.file.name
@@ -42,7 +43,7 @@ class Edits:
         for key, place in self.places.items():
             self._merge(key, self._lines[place])
         self.missing = [key for key in self._then if key not in self.places]
-        self.is_partial = not self._is_users and (self.torn is not None or self._lacks_many())
+        self.is_partial = not self._is_users and (self.torn is not None or self._lacks_many() or self._lacks_end(last))
         self._deleted = [] if self.is_partial else self._delete()
         self._restored = self._behind()
         self._add_new()
@@ -148,6 +149,11 @@ class Edits:
         if not self.revision:
             return bool(self.missing)
         return sum(key in self._labels.images for key in self.missing) > max(FEW_ROWS, FEW_SHARE * len(self._then))
+
+    def _lacks_end(self, last: int | None) -> bool:
+        """A save may pause or break off at the end of a line. New rows are added below."""
+        newest = max(self._then.keys() & self._labels.images.keys(), default=None)
+        return any(key in self.missing and key in self._labels.images for key in (newest, last))
 
     def _delete(self) -> list[str]:
         """A deletion counts once too, and not against an answer that has come since."""

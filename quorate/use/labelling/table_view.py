@@ -179,7 +179,7 @@ class TableView:
     def _has_read(self, *, is_fresh: bool, is_last_try: bool) -> bool:
         table = LabelTable.read(self.file, self._labels.listing)
         with self._labels.updating():
-            edits = Edits(self._labels, table)
+            edits = Edits(self._labels, table, max(self._places, key=self._places.__getitem__, default=None))
             is_short = edits.missing or table.unfinished is not None or len(table.open_places()) < self._open_rows
             if (is_fresh and edits.is_partial) if is_last_try else (edits.torn is not None or (is_fresh and is_short)):
                 return False
