@@ -205,3 +205,14 @@ def test_neither_a_correction_nor_an_old_copy_labels_the_new_content_of_a_path(f
     fill("batch.csv", new := {name: other_class(truth(name)) for name in answers})
     label("--answers", "batch.csv")
     assert labels_in(TABLE) == new | {f"old/{name}": truth(name) for name in answers}
+
+
+def test_an_unchanged_export_does_not_undo_the_answer_to_a_row_that_was_asked_again():
+    first, *others = handed_out("batch.csv")
+    answers = {first: other_class(truth(first))} | right(others)
+    export(answers)
+    save(TABLE, [row | {"label": "", "selection": ""} if row["path"] == first else row for row in whole_rows(TABLE)])
+    handed_out("batch.csv", "--batch", "40")
+    export(right([first]), "corrections.csv")
+    assert first in export(answers)
+    assert labels_in(TABLE) == right(answers)

@@ -116,7 +116,10 @@ class History:
         return label in self._labels(key, self._since_asked(key)) and not has_changed
 
     def _since_asked(self, key: int) -> list[tuple[int, Event]]:
-        return [state for state in self._states[key] if state[0] > self._asked_again.get(key, -1)]
+        """Once the row has its new answer, the imports before are old answers again."""
+        asked = self._asked_again.get(key, -1)
+        is_answered = key in self.rows and any(self.rows[key].entry)
+        return [state for state in self._states[key] if state[0] > asked or (is_answered and state[1].kind == "import")]
 
     def _labels(self, key: int, states: list[tuple[int, Event]]) -> set[str]:
         given = [(number, entry.label) for number, event in states if any(entry := event.rows[key].entry)]
