@@ -138,7 +138,7 @@ def _take(session: "Session", file: Path, choices: "Choices", *, is_finished: bo
     for text in taken.warnings():
         _say(f"warning: {text}")
     if is_finished:
-        session.release(answers.source)
+        session.release(answers.source, answers.labels)
 
 
 def _hand_out(session: "Session", file: Path, answers: Path | None, choices: "Choices") -> None:

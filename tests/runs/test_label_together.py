@@ -216,3 +216,10 @@ def test_an_unchanged_export_does_not_undo_the_answer_to_a_row_that_was_asked_ag
     export(right([first]), "corrections.csv")
     assert first in export(answers)
     assert labels_in(TABLE) == right(answers)
+
+
+def test_two_labellers_who_use_one_file_name_keep_their_batches():
+    anna, ben = (handed_out("batch.csv", "--labeller", name) for name in ("anna", "ben"))
+    fill("batch.csv", right(anna))
+    assert not set(ben) & set(handed_out("batch.csv", "--labeller", "anna", "--answers", "batch.csv"))
+    assert handed_out("batch.csv", "--labeller", "ben") == ben

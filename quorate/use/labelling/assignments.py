@@ -1,5 +1,6 @@
 """The batches of all labellers, as images of the archive. A batch follows its files like a row."""
 
+from collections.abc import Set
 from pathlib import Path
 
 from quorate.use.labelling.batches import Plan
@@ -57,8 +58,12 @@ class Assignments:
         self._labels.append(Event(kind="batch", by=self.labeller, batch=batch))
         self._plans[batch] = plan
 
-    def release(self, file: str) -> None:
-        """Free the open images of the batches that were handed out in a file. Raises StoreError."""
+    def release(self, file: str, answered: Set[Picture]) -> None:
+        """Free the open images of the batch that has come back in a file. Raises StoreError.
+
+        Several labellers may use one name, so the answers say whose batch it is.
+        """
         for name, claim in list(self._claims.items()):
-            if claim.batch.file == file and claim.waiting and name != self.labeller:
+            is_back = not answered.isdisjoint(claim.batch.images) if answered else name == file
+            if is_back and claim.batch.file == file and claim.waiting and name != self.labeller:
                 self._labels.append(Event(kind="batch", by=name, batch=Assignment()))

@@ -179,10 +179,10 @@ class Session:
         self._view.write()  # without a table, a filled batch could pass for earlier labels
         return batch.images if batch else ()
 
-    def release(self, file: str) -> None:
-        """Let others have the open images of the batch that was handed out in a file. Raises StoreError."""
+    def release(self, file: str, answered: Iterable[Target]) -> None:
+        """Let others have the open images of the batch that has come back in a file. Raises StoreError."""
         with self.labels.updating():
-            self._assignments.release(file)
+            self._assignments.release(file, {target.picture for target in answered})
 
     def waiting(self) -> list[set[Picture]]:
         """Return the pictures of each batch that waits for answers."""
