@@ -5,9 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from quorate.schemas.errors import ConfigError, StoreError
+import quorate
+from quorate.schemas.errors import ConfigError, DataError, StoreError
 from quorate.use.labelling import table_view
+from quorate.use.labelling.events import Event
+from quorate.use.labelling.labels import Target
 from tests.support.labelling import answer, draw, labels_in, names, opened, other_class, rows_of, save, whole_rows
+from tests.support.reading import read_table
 
 ARCHIVE = Path("archive")
 TABLE = ARCHIVE / "labels.csv"
@@ -247,3 +251,56 @@ def test_a_sorted_table_that_is_cut_off_under_a_page_gets_its_last_row_back():
         expected = rows_of(TABLE)
         save(TABLE, whole_rows(TABLE)[:-1])
     assert rows_of(TABLE) == expected
+
+
+def test_a_sort_of_only_some_columns_stops_every_reader():
+    sitting(10)
+    rows = whole_rows(TABLE)
+    expected = rows_of(TABLE)
+    moved = [{title: row[title] for title in ("path", "label", "selection")} for row in rows[::-1]]
+    save(TABLE, [row | cells for row, cells in zip(rows, moved, strict=True)])
+    for read in (sitting, lambda: read_table(TABLE), lambda: quorate.init(ARCHIVE, backbone="tiny")):
+        with pytest.raises(DataError, match=r"row 2.*sha256"):
+            read()
+    TABLE.unlink()
+    sitting()
+    assert rows_of(TABLE) == expected
+
+
+@pytest.mark.parametrize("newer", ["answer", "undo", "edit", "rename"])
+def test_readers_stop_at_a_stale_table_until_it_is_repaired(newer):
+    sitting(10)
+    spreadsheet = whole_rows(TABLE)
+    if newer == "edit":
+        sitting(1)
+        save(TABLE, corrected(whole_rows(TABLE)))
+    with opened(ARCHIVE, classes=(), renames={"amber": "gold"} if newer == "rename" else {}) as session:
+        answer(session, newer == "answer")
+        if newer == "undo":
+            session.undo()
+    expected = labels_in(TABLE)
+    save(TABLE, spreadsheet)
+    for read in (lambda: read_table(TABLE), lambda: quorate.init(ARCHIVE, backbone="tiny")):
+        with pytest.raises(DataError, match=r"labels\.csv.*\.png") as stop:
+            read()
+        assert f"quorate label {ARCHIVE.resolve()}" in stop.value.hint
+    sitting(classes=())
+    images = read_table(TABLE)
+    assert {path.name: images.classes[i] for path, i in zip(images.paths, images.labels, strict=True)} == expected
+
+
+def test_readers_accept_edits_a_table_that_is_being_written_and_one_without_its_log():
+    sitting(10)
+    spreadsheet = corrected(whole_rows(TABLE))[:-1]
+    save(TABLE, spreadsheet)
+    assert len(read_table(TABLE)) == 9
+    for is_brief in (False, True):
+        with opened(ARCHIVE, is_brief=is_brief) as session, session._view._writing:
+            image = session.batch().open[0]
+            session.save({Target(session.labels.picture(image), image): "blue"}, Event(kind="import"))
+            assert len(read_table(TABLE)) == 10 + is_brief
+    save(TABLE, spreadsheet)
+    LOG.write_bytes(b'\0\xff\n[]\n{"id": "r1", "rows": 3}\n' + b"[" * 100_000)
+    assert len(read_table(TABLE)) == 9
+    LOG.unlink()
+    assert len(read_table(TABLE)) == 9

@@ -118,7 +118,13 @@ def test_each_label_stays_with_its_pixels(sittings):
                 change(kind, archive / one, archive / other, camera)
             if saves_old_table:
                 save(archive / "labels.csv", spreadsheet)
-            if given:
+            if saves_old_table and len(spreadsheet) < len(given):
+                with pytest.raises(DataError):
+                    read_table(archive / "labels.csv")
+                (archive / ".labels.csv.log").rename(Path(scratch, "log"))
+                assert_the_reader_agrees(archive, camera)
+                Path(scratch, "log").rename(archive / ".labels.csv.log")
+            elif given:
                 assert_the_reader_agrees(archive, camera)
             with opened(archive, size=4) as session:
                 for image in session.batch().open[:3]:

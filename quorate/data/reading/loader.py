@@ -24,6 +24,7 @@ from quorate.data.reading.group_ids import check_ids
 from quorate.data.reading.group_rules import with_groups
 from quorate.data.reading.image_texts import build_with_texts
 from quorate.data.reading.join import JoinedTable
+from quorate.data.reading.label_log import check_logs
 from quorate.data.reading.layouts import with_split
 from quorate.data.reading.patients import with_patients
 from quorate.data.reading.recipe import OBJECTIVES, Recipe
@@ -43,6 +44,8 @@ def load_images(recipe: Recipe) -> Images:
     """The images of a recipe, sorted by domain, class and path (ImageFolder's order). Raises DataError."""
     rows = ImageRows(recipe)
     recipe = rows.recipe
+    if not recipe.lenient:
+        check_logs(rows)
     listed = _listed(rows)
     images = replace(_checked(listed, rows), ignored=rows.found.ignored, splits=rows.found.splits)
     ids = images.groups

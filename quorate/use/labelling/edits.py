@@ -8,7 +8,10 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 
 from quorate.data.findings import examples
 from quorate.data.multimaps import lists_by_key
+from quorate.data.reading.label_log import MIXED_UP, UNDO_THE_SORT, LoggedPlaces
+from quorate.data.reading.table_paths import TablePaths
 from quorate.infra.terminal.formatting import counted, listed
+from quorate.schemas.errors import DataError
 from quorate.use.labelling.events import Entry, Event, Picture, Row
 from quorate.use.labelling.labels import Labels
 from quorate.use.labelling.table import LabelTable, Line
@@ -18,7 +21,7 @@ FEW_ROWS, FEW_SHARE = 3, 0.1
 
 
 class Edits:
-    """Compares a table with the log. It changes neither, and needs `Labels.updating`.
+    """Compares a table with the log. It changes neither, and needs `Labels.updating`. Raises DataError.
 
     places: of the rows in the table, by their keys. rows: the changes to log. missing: rows that the table once had.
     last: the key of the row with which the table is known to have ended. is_partial: the missing rows are put back.
@@ -36,6 +39,7 @@ class Edits:
         self._then = self._rows_then()
         self.torn = self._torn(table)
         self._lines = {place: line for place, line in table.lines.items() if place != self.torn}
+        self._check_rows_are_whole(table)
         self.places: dict[int, int] = {}
         self._match(trusts_paths=self._is_users or (bool(self.revision) and table.has_hashes))
         self.rows: dict[int, Row] = {}
@@ -85,6 +89,14 @@ class Edits:
         path = table.lines[table.unfinished].row.picture.path
         is_new = self._labels.cells.image(path) is not None and all(path != own for own, _ in self._history.keys)
         return None if is_new else table.unfinished
+
+    def _check_rows_are_whole(self, table: LabelTable) -> None:
+        logged, paths = LoggedPlaces(self._history.keys), TablePaths(table.file.parent)
+        for place, line in () if self._is_users else self._lines.items():
+            if logged.is_mixed_up(*line.row.picture.place, paths):
+                raise DataError(
+                    f"{table.file}: row {place + 1}: {line.row.picture.path} {MIXED_UP}", hint=UNDO_THE_SORT
+                )
 
     def _match(self, *, trusts_paths: bool) -> None:
         """Find the row of each line. trusts_paths: a line without a hash means the file that is there now."""

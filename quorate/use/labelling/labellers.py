@@ -23,6 +23,9 @@ PAGE = "page"
 
 PYTHON = "Python"
 
+CALL = "\0call"
+"""Who is present during a call that opens no page. No labeller can have this name."""
+
 HELD_S = 7 * 24 * 3600
 """After so long, a batch that was handed out is taken for abandoned."""
 
@@ -36,9 +39,12 @@ def name_of(file: Path, table: Path) -> str:
 
 
 @contextmanager
-def seated(table: Path, name: str | None) -> Iterator[str]:
-    """Yield the labeller of a page, who counts as present until the block ends. Raises ConfigError."""
-    for own in [name] if name else (PAGE if number == 1 else f"{PAGE} {number}" for number in count(1)):
+def seated(table: Path, name: str | None, unnamed: str = PAGE) -> Iterator[str]:
+    """Yield a labeller, who counts as present until the block ends. Raises ConfigError.
+
+    While anybody is present, readers accept a table that is behind its log.
+    """
+    for own in [name] if name else (unnamed if number == 1 else f"{unnamed} {number}" for number in count(1)):
         seat = _seat(table, own)
         with os_errors(ConfigError, f"cannot write beside {table}"):
             file = open(seat, "ab", buffering=0, opener=_shared)  # noqa: SIM115

@@ -27,7 +27,7 @@ from quorate.use.labelling.earlier import earlier_rows
 from quorate.use.labelling.encoder import Encoder, encoding_order, features_for
 from quorate.use.labelling.events import Entry, Event
 from quorate.use.labelling.joint_model import JointModel
-from quorate.use.labelling.labellers import PYTHON, is_present, name_of, seated
+from quorate.use.labelling.labellers import CALL, PYTHON, is_present, name_of, seated
 from quorate.use.labelling.labels import Labels
 from quorate.use.labelling.learner import Learner
 from quorate.use.labelling.listing import Listing
@@ -81,6 +81,7 @@ def open_session(folder: Path, options: Options, cache: Path) -> Iterator[Sessio
     with ExitStack() as stack:
         log = LogFile(table)
         if options.is_brief:
+            stack.enter_context(seated(table, None, CALL))
             labeller = options.labeller or (name_of(options.batch_file, table) if options.batch_file else PYTHON)
         else:
             labeller = stack.enter_context(seated(table, options.labeller))
