@@ -196,7 +196,8 @@ def _commands(session: "Session", folder: Path) -> list[str]:
     file = f"{run_name(source)}.yaml"
     columns = Flag("column", session.columns) if session.columns else ""
     force = Flag("force") if exists(Path(file)) else ""
-    return [Command("init", source, columns, backbone, force), Command("run", file)]
+    settled = (Flag(name, own) for name in ("match", "keep", "drop") if (own := getattr(session.record, name)))
+    return [Command("init", source, columns, *settled, backbone, force), Command("run", file)]
 
 
 def _say(line: str) -> None:

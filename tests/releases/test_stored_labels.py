@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from quorate.discovery.reading import Choices
 from quorate.schemas.errors import DataError
 from tests.support.labelling import answer, opened, rows_of, save
 
@@ -43,7 +44,9 @@ def test_it_goes_on_with_its_options_its_batch_and_its_unwritten_answer():
 def test_a_row_whose_file_is_missing_takes_no_namesake_and_gets_its_hash_when_the_file_returns():
     (ARCHIVE / "other").mkdir()
     (ARCHIVE / "2_blue9.png").rename(ARCHIVE / "other/2_blue9.png")
-    with opened(ARCHIVE, classes=()):
+    with pytest.raises(DataError, match="--match path"), opened(ARCHIVE, classes=()):
+        pass
+    with opened(ARCHIVE, classes=(), choices=Choices(match="path")):
         assert (rows_of(TABLE)[0]["path"], rows_of(TABLE)[0]["sha256"]) == ("2_blue9.png", "")
     (ARCHIVE / "other/2_blue9.png").rename(ARCHIVE / "2_blue9.png")
     with opened(ARCHIVE, classes=()) as session:

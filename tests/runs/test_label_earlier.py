@@ -28,8 +28,8 @@ def write(name, header, rows, encoding="utf-8"):
     (ARCHIVE / name).write_bytes("\r\n".join([header, *rows, ""]).encode(encoding))
 
 
-def as_init_reads():
-    images = read_labelled(ARCHIVE, Choices(), settings.read().cache).images
+def as_init_reads(**choices):
+    images = read_labelled(ARCHIVE, Choices(**choices), settings.read().cache).images
     assert [images.classes[label] for label in images.labels] == list(map(truth, images.paths))
     return images
 
@@ -53,11 +53,11 @@ def test_the_users_own_table_keeps_its_form_and_a_copy():
     assert len(as_init_reads()) == 20
 
 
-def test_a_table_of_bare_names_is_refused_and_stays_as_it_is():
+def test_a_table_of_bare_names_is_asked_about_and_stays_as_it_is():
     draw(ARCHIVE, *(f"june/{name}" for name in FILES))
     write("labels.csv", "path,label", [f"{name},{truth(name)}" for name in FILES[:10]])
     before = TABLE.read_bytes()
-    with pytest.raises(DataError, match=r"labels\.csv.*--to"), opened(ARCHIVE):
+    with pytest.raises(DataError, match=r"labels\.csv.*--match name"), opened(ARCHIVE):
         pass
     assert TABLE.read_bytes() == before
 
@@ -201,3 +201,40 @@ def test_a_column_of_a_table_that_was_copied_may_be_named_again():
             answer(session, 5)
             assert session.columns == {}
     assert len(as_init_reads()) == 20
+
+
+@pytest.mark.parametrize("more", ["", ",selection"], ids=["new", "adopted"])
+@pytest.mark.parametrize(("folder", "match"), [("", None), ("june/", "name")])
+def test_rows_with_ids_keep_their_labels_and_get_their_hashes(folder, match, more):
+    draw(ARCHIVE, *(folder + name for name in FILES))
+    rows = [f"{Path(name).stem},{truth(name)}{more[:1]}" for name in FILES[:10]]
+    write("labels.csv", f"id,label{more}", [*rows, *[f"{folder}blue39.png,blue,random"] * bool(more)])
+    with opened(ARCHIVE, choices=Choices(match=match)) as session:
+        assert len(answer(session, 40)) == 30 - bool(more)
+    assert [row["id"] for row in rows_of(TABLE)[:10] if row["sha256"]] == [folder + name for name in FILES[:10]]
+    assert len(as_init_reads()) == len(rows_of(TABLE)) == 40
+
+
+@pytest.mark.parametrize(("cells", "doubt"), [("blue,rejected", "status=rejected"), ("NA,ok", "NA")])
+def test_doubtful_rows_are_asked_about_and_dropped_ones_take_new_answers(cells, doubt):
+    draw(ARCHIVE, *FILES[:16])
+    rows = [f"{name},{cells if n < 4 else truth(name) + ',ok'}" for n, name in enumerate(FILES[:16])]
+    write("labels.csv", "Visits of May\r\n\r\npath,label,status", rows)
+    with pytest.raises(DataError, match=f"--drop {doubt}"), opened(ARCHIVE):
+        pass
+    assert "without --answers" in str(command("label", "archive", "--answers", "a.csv", "--drop", doubt).exception)
+    with opened(ARCHIVE, choices=Choices(drop=(doubt,))) as session:
+        assert sorted(session.path(image).name for image in session.batch().open) == sorted(FILES[:4])
+        answer(session, 2)
+    assert TABLE.read_text().count(cells) == 2 and len(as_init_reads(drop=(doubt,))) == 14
+    with opened(ARCHIVE) as session:
+        assert len(answer(session, 4)) == 2
+    assert len(as_init_reads()) == 16
+
+
+def test_rows_that_are_kept_are_asked_about_once():
+    draw(ARCHIVE, *FILES)
+    write("labels.csv", "path,label,status", [f"{name},{truth(name)},draft" for name in FILES[:10]])
+    for keep in (("status=draft",), ()):
+        with opened(ARCHIVE, choices=Choices(keep=keep)) as session:
+            assert session.progress().labelled == 10

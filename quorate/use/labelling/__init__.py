@@ -4,6 +4,7 @@ opening       makes a session from a folder and the user's options; `classes` se
 listing       lists the images; `patients` groups them, and `earlier` finds the labels that exist
 labels        what the log says about each image; `log_file` stores the `events`, and `history` replays them
 table_view    keeps the `table` a view of the log, and `edits` finds what people have changed; `new_rows` fills it
+table_questions  asks which images its rows mean, and which of its labels do not count
 record        the options of the last session; `unlogged` logs what was stored beside a table without a log
 assignments   the batches of all `labellers`
 batches       the random order, and its share of each batch

@@ -138,10 +138,7 @@ class _Opening:
         self._last, stored = read_record(file)
         self._unlogged = read_unlogged(file, stored)
         self._record = _with_options(self._last, options)
-        choices = replace(
-            options.choices, exclude=self._record.exclude, columns=self._record.columns, encoding=self._record.encoding
-        )
-        self._listing = Listing(folder, choices)
+        self._listing = Listing(folder, _choices(self._record, options))
         self._labels = Labels(log, self._listing, file)
         self._view = TableView(file, self._labels)
         self._has_file = self._view.read()
@@ -278,6 +275,13 @@ class _Opening:
             yield note("renamed", verb.format(listed(old), new))
 
 
+def _choices(record: Record, options: Options) -> Choices:
+    """How to read the archive. Nobody is asked whether a named class is one."""
+    keep = (*record.keep, *options.classes, *record.classes)
+    choices = replace(options.choices, exclude=record.exclude, columns=record.columns, encoding=record.encoding)
+    return replace(choices, match=record.match, keep=keep, drop=record.drop)
+
+
 def _with_options(last: Record, options: Options) -> Record:
     """The record with the options that are named now."""
     choices = options.choices
@@ -287,6 +291,9 @@ def _with_options(last: Record, options: Options) -> Record:
         "exclude": choices.exclude or last.exclude,
         "columns": dict(choices.columns) or last.columns,
         "encoding": choices.encoding or last.encoding,
+        "match": choices.match or last.match,
+        "keep": tuple(dict.fromkeys(own for own in (*last.keep, *choices.keep) if own not in choices.drop)),
+        "drop": tuple(dict.fromkeys(own for own in (*last.drop, *choices.drop) if own not in choices.keep)),
         "size": options.size or last.size or SIZE,
         "model": options.model.run if options.model else last.model,
     }

@@ -8,6 +8,7 @@ from typing import Any
 
 from pydantic import ConfigDict, ValidationError
 
+from quorate.data.reading.row_images import Match
 from quorate.infra.disk.files import os_errors, read_whole, write_whole
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import StoreError
@@ -28,6 +29,9 @@ class Record(Frozen):
     exclude: tuple[str, ...] = ()
     columns: dict[str, str | None] = {}
     encoding: str | None = None
+    match: Match | None = None
+    keep: tuple[str, ...] = ()
+    drop: tuple[str, ...] = ()
     size: int = 0
     model: str | None = None
 

@@ -22,6 +22,7 @@ from quorate.schemas.names import normalise_name
 from quorate.schemas.validation_errors import shorten
 from quorate.use.labelling.events import Entry, Picture, Row
 from quorate.use.labelling.listing import Listing, PathCells
+from quorate.use.labelling.table_questions import TableQuestions
 
 ROLES = ("group", "owner", "domain", "split")
 """What else a table may say about an image."""
@@ -74,6 +75,7 @@ class LabelTable:
         self.has_hashes = HASH_COLUMN in columns
         self._rows = list(text.rows)
         self._top = top
+        self._dropped: dict[int, list[str]] = {}
         self._roles = [role for role in ROLES if role in columns]
         self.unfinished = None if is_ended or not self._is_short(len(self._rows) - 1) else len(self._rows) - 1
         self.lines = {place: line for place in range(top + 1, len(self._rows)) if (line := self._line(place))}
@@ -110,7 +112,11 @@ class LabelTable:
             titles = _discovered_titles(file, listing, _header(table))
             table = _open(file, titles, encoding)
         text = Text(_verbatim(table), table.separator, *_style(table))
-        return cls(file, text, table.top - 1, _columns(table, titles), is_ended=table.data.endswith((b"\n", b"\r")))
+        columns = _columns(table, titles)
+        found = cls(file, text, table.top - 1, columns, is_ended=table.data.endswith((b"\n", b"\r")))
+        rows = {place: line.row for place, line in found.lines.items() if place != found.unfinished or found.is_adopted}
+        found._settle(TableQuestions(table, columns, rows, listing))
+        return found
 
     def named(self, columns: Mapping[str, str | None]) -> dict[str, str]:
         """Return those of the user's columns that this table has. Others are of a table that it was copied from."""
@@ -141,7 +147,7 @@ class LabelTable:
             if place is None and any(row.entry):
                 place = free.pop(row.picture.path, None)
             if place is not None:
-                cells[place] = self._shown(row, revision, cells[place] or (), self.lines[place].row)
+                cells[place] = self._shown(row, revision, self._cells_for(row, place), self.lines[place].row)
             elif any(row.entry):
                 cells.append(self._shown(row, revision, (), Row(Picture(""))))
         return replace(self.as_read, rows=cells)
@@ -149,6 +155,26 @@ class LabelTable:
     @property
     def _titles(self) -> Cells:
         return self._rows[self._top] or ()
+
+    def _settle(self, questions: TableQuestions) -> None:
+        """Give the rows whole paths, and open those that the user drops. Their cells stay until they get an answer."""
+        for place, path in questions.paths().items():
+            row, revision = self.lines[place]
+            self.lines[place] = Line(row._replace(picture=row.picture._replace(path=path)), revision)
+        dropped = questions.dropped()
+        for place in dropped.labels:
+            row, revision = self.lines[place]
+            self.lines[place] = Line(row._replace(entry=Entry()), revision)
+            self._dropped[place] = [self._titles[own] for own in (self.columns["label"], *dropped.cells.get(place, ()))]
+
+    def _cells_for(self, row: Row, place: int) -> Cells:
+        """A new answer replaces a dropped label, and the cells that have cancelled it."""
+        cells = self._rows[place] or ()
+        if not (any(row.entry) and place in self._dropped):
+            return cells
+        return tuple(
+            "" if title in self._dropped[place] else own for title, own in zip(self._titles, cells, strict=False)
+        )
 
     def _shown(self, row: Row, revision: str, cells: Cells, before: Row) -> Cells | None:
         """A label keeps its spelling. A row that has lost its entry stays only if it says something else."""

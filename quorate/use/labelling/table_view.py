@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from quorate.discovery.options import Question
 from quorate.infra.disk.file_status import exists
 from quorate.infra.disk.files import write_whole
 from quorate.infra.disk.user_files import keep_copy
@@ -67,7 +68,7 @@ class TableView:
         try:
             self._take_whole()
         except DataError as e:
-            if not self._labels.history.has_answers:
+            if isinstance(e, Question) or not self._labels.history.has_answers:
                 raise
             again = f"or move the table away, and it is written again from {self._labels.log.path.name}"
             raise DataError(e.message, hint=(e.hint or "mend it") + "; " + again) from None
