@@ -304,3 +304,15 @@ def test_readers_accept_edits_a_table_that_is_being_written_and_one_without_its_
     assert len(read_table(TABLE)) == 9
     LOG.unlink()
     assert len(read_table(TABLE)) == 9
+
+
+def test_readers_name_a_newer_row_that_the_log_has_twice():
+    sitting(4)
+    spreadsheet = whole_rows(TABLE)
+    sitting(1)
+    rows = whole_rows(TABLE)
+    save(TABLE, [*rows, rows[-1]])
+    sitting()
+    save(TABLE, spreadsheet)
+    with pytest.raises(DataError, match=rows[-1]["path"]):
+        read_table(TABLE)

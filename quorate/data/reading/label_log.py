@@ -51,6 +51,7 @@ class _Log:
         self.numbers: dict[str, int] = {}
         self.revision = ""
         self.places: dict[tuple[str, str], str] = {}
+        self._paths: dict[str, str] = {}
         self._labels = defaultdict[str, list[str]](list)
         self._changes: dict[str, tuple[int, str, str]] = {}
         for line in data.splitlines():
@@ -60,14 +61,13 @@ class _Log:
     def lacking(self, shown: Mapping[str, Collection[str]], revision: str) -> list[str]:
         """The paths of the rows that have changed since a revision, and have an older state. shown: labels by row."""
         since = self.numbers.get(revision, -1)
-        paths = {key: path for (path, _), key in self.places.items()}
         found = []
         for key, (number, kind, refers_to) in self._changes.items():
             *older, label = self._labels[key]
             own = set(shown.get(key, [""]))
             is_own_edit = kind == "edit" and refers_to == revision
             if number > since and not is_own_edit and label not in own and own <= {"", *older}:
-                found.append(paths[key])
+                found.append(self._paths[key])
         return found
 
     def _add(self, event: Mapping[str, Any]) -> None:
@@ -76,6 +76,7 @@ class _Log:
         labels = {key: names[own[-1]] for key, own in self._labels.items() if own[-1] in names} if names else {}
         for key, ((path, sha256, _), (label, _), _) in event.get("rows", {}).items():
             self.places[str(path), str(sha256)] = key
+            self._paths[key] = str(path)
             labels[key] = str(label)
         self.revision = event["id"] if labels or names else self.revision
         for key, label in labels.items() if event["kind"] != "move" else ():
