@@ -181,6 +181,8 @@ class TableView:
         table = LabelTable.read(self.file, self._labels.listing)
         with self._labels.updating():
             edits = Edits(self._labels, table, max(self._places, key=self._places.__getitem__, default=None))
+            if edits.rows and _stamp_of(self.file) != self._seen[0]:  # a colleague may have taken a later save
+                return False
             is_short = edits.missing or table.unfinished is not None or len(table.open_places()) < self._open_rows
             if (is_fresh and edits.is_partial) if is_last_try else (edits.torn is not None or (is_fresh and is_short)):
                 return False
