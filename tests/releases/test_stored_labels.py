@@ -20,7 +20,7 @@ TABLE = ARCHIVE / "labels.csv"
 @pytest.fixture(autouse=True)
 def _sample(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    with tarfile.open(Path(__file__).with_name("labels_of_0_39.tar.xz")) as sample:
+    with tarfile.open(Path(__file__).with_name("labels_of_0_39.txz")) as sample:
         sample.extractall(filter="data")
 
 

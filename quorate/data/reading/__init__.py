@@ -3,6 +3,7 @@
 recipe         what to read; `fields` has the kinds of fields, and `data_params` converts from and to an experiment
 field_values   lists the images, and finds the values of a field; `tables` opens tables, and `join` matches their rows
 row_images     says which image a row means; `stored_hashes` follows one that has moved
+label_log      stops at a table of `quorate label` that lacks newer answers of its log
 formats        turns the `document` of a labelling tool into a plain table
 doubts         stops at labels that may not be meant, with the error in `unsure`
 caption_files  reads the captions in a text file beside each image
