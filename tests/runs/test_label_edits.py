@@ -4,6 +4,7 @@ import os
 from pathlib import Path
 
 import pytest
+from PIL import Image
 
 import quorate
 from quorate.schemas.errors import ConfigError, DataError, StoreError
@@ -220,19 +221,19 @@ def test_a_class_is_not_renamed_under_an_open_page():
 
 
 @pytest.mark.parametrize("kind", ["edit", "deletion", "typed label"])
-def test_a_further_save_of_a_spreadsheet_takes_its_change_back(kind):
+def test_a_second_copy_of_the_same_table_does_not_take_a_change_back(kind):
     sitting(6)
     rows = whole_rows(TABLE)
     expected = labels_in(TABLE)
     empty = dict.fromkeys(rows[0], "") | {"path": next(name for name in names(40) if name not in expected)}
     changed = {"edit": corrected(rows), "deletion": rows[1:], "typed label": [*rows, empty | {"label": "blue"}]}[kind]
-    for _ in range(2):
-        save(TABLE, changed)
-        sitting()
-        assert labels_in(TABLE) == {row["path"]: row["label"] for row in changed}
-        save(TABLE, [*rows, empty])
-        sitting()
-        assert labels_in(TABLE) == expected
+    save(TABLE, changed)
+    sitting()
+    save(TABLE, [*rows, empty])
+    with pytest.raises(DataError, match="lacks newer"):
+        read_table(TABLE)
+    assert "behind its log" in sitting()
+    assert labels_in(TABLE) == {row["path"]: row["label"] for row in changed}
 
 
 @pytest.mark.parametrize("lost", [1, 3])
@@ -283,7 +284,7 @@ def test_readers_stop_at_a_stale_table_until_it_is_repaired(newer):
     for read in (lambda: read_table(TABLE), lambda: quorate.init(ARCHIVE, backbone="tiny")):
         with pytest.raises(DataError, match=r"labels\.csv.*\.png") as stop:
             read()
-        assert f"quorate label {ARCHIVE.resolve()}" in stop.value.hint
+        assert "quorate label" in stop.value.hint
     sitting(classes=())
     images = read_table(TABLE)
     assert {path.name: images.classes[i] for path, i in zip(images.paths, images.labels, strict=True)} == expected
@@ -316,3 +317,14 @@ def test_readers_name_a_newer_row_that_the_log_has_twice():
     save(TABLE, spreadsheet)
     with pytest.raises(DataError, match=rows[-1]["path"]):
         read_table(TABLE)
+
+
+def test_a_converted_file_with_a_corrected_path_is_no_sign_of_a_sort():
+    sitting(10)
+    rows = whole_rows(TABLE)
+    old = ARCHIVE / rows[0]["path"]
+    with Image.open(old) as image:
+        image.save(old.with_suffix(".bmp"))
+    old.unlink()
+    save(TABLE, [rows[0] | {"path": old.with_suffix(".bmp").name}, *rows[1:]])
+    assert len(read_table(TABLE)) == 9

@@ -6,13 +6,14 @@
 import json
 import os
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from glob import escape
 from pathlib import Path
 from typing import Any
 
 from quorate.data.findings import examples
+from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.cells import NO_LABEL
 from quorate.data.reading.rows import ImageRows
 from quorate.data.reading.stored_hashes import HASH_COLUMN, REVISION_COLUMN, read_content
@@ -20,7 +21,7 @@ from quorate.data.reading.table_paths import TablePaths
 from quorate.data.reading.tables import TableFile, plain
 from quorate.infra.disk.file_locks import has_owner
 from quorate.infra.formats.safe_csv import without_marks
-from quorate.schemas.advice import Command, Flag, advise
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import DataError, QuorateError
 from quorate.schemas.names import normalise_name
 
@@ -34,12 +35,14 @@ class LoggedPlaces:
     def __init__(self, places: Collection[tuple[str, str]]) -> None:
         self._places = places
         self._paths = {path for path, _ in places}
-        self._hashes = {sha256 for _, sha256 in places} - {""}
+        self._of_hash = lists_by_key((sha256, path) for path, sha256 in places if sha256)
 
     def is_mixed_up(self, path: str, sha256: str, paths: TablePaths) -> bool:
         """Whether a row has the hash of another. Swapped files differ: their rows still have pairs of the log."""
-        if (path, sha256) in self._places or sha256 not in self._hashes:
+        if (path, sha256) in self._places or sha256 not in self._of_hash:
             return False
+        if path not in self._paths and not any(os.path.lexists(paths.find(own)) for own in self._of_hash[sha256]):
+            return False  # the file was converted, and the user has corrected its path
         content = read_content(paths.find(path))
         return content.sha256 != sha256 if content else path in self._paths
 
@@ -53,7 +56,7 @@ class _Log:
         self.places: dict[tuple[str, str], str] = {}
         self._paths: dict[str, str] = {}
         self._labels = defaultdict[str, list[str]](list)
-        self._changes: dict[str, tuple[int, str, str]] = {}
+        self._changes: dict[str, int] = {}
         for line in data.splitlines():
             with suppress(ValueError, TypeError, LookupError, AttributeError, RecursionError):  # a damaged line
                 self._add(json.loads(line))
@@ -62,11 +65,10 @@ class _Log:
         """The paths of the rows that have changed since a revision, and have an older state. shown: labels by row."""
         since = self.numbers.get(revision, -1)
         found = []
-        for key, (number, kind, refers_to) in self._changes.items():
+        for key, number in self._changes.items():
             *older, label = self._labels[key]
             own = set(shown.get(key, [""]))
-            is_own_edit = kind == "edit" and refers_to == revision
-            if number > since and not is_own_edit and label not in own and own <= {"", *older}:
+            if number > since and label not in own and own <= {"", *older}:
                 found.append(self._paths[key])
         return found
 
@@ -81,7 +83,7 @@ class _Log:
         self.revision = event["id"] if labels or names else self.revision
         for key, label in labels.items() if event["kind"] != "move" else ():
             self._labels[key].append(label)
-            self._changes[key] = number, event["kind"], event.get("refers_to", "")
+            self._changes[key] = number
 
 
 def check_logs(rows: ImageRows) -> None:
@@ -106,7 +108,7 @@ def _check(file: TableFile, path_column: str, label_column: str) -> None:
     for row in file.rows():
         path, sha256, label = row.cell(path_column), row.cell(HASH_COLUMN).lower(), row.cell(label_column)
         if places.is_mixed_up(path, sha256, paths):
-            again = advise("; or move the table away, and {} writes it again", _command(table, by_path))
+            again = advise("; or move the table away, and {} writes it again", Command("label"))
             raise DataError(f"{row.at}{path} {MIXED_UP}", hint=UNDO_THE_SORT + again)
         key = log.places.get((path, sha256), by_path.get(path, ""))
         shown[key].append("" if label in NO_LABEL else normalise_name(without_marks(label)))
@@ -115,7 +117,7 @@ def _check(file: TableFile, path_column: str, label_column: str) -> None:
         return
     lacking = log.lacking(shown, max(revisions & log.numbers.keys(), key=log.numbers.__getitem__, default=""))
     if lacking and not _is_being_written(table, log.revision):
-        hint = advise("start {}, which puts them back and keeps your edits", _command(table, by_path))
+        hint = advise("start {} as before, which puts them back and keeps your edits", Command("label"))
         raise DataError(f"{file.text.file} lacks newer answers that its log has: {examples(lacking)}", hint=hint)
 
 
@@ -128,11 +130,3 @@ def _is_being_written(table: Path, revision: str) -> bool:
     with suppress(OSError):
         return revision.encode() in table.read_bytes()
     return False
-
-
-def _command(table: Path, cells: Iterable[str]) -> Command:
-    """The call for the table's folder, or else for the one around its images."""
-    paths = TablePaths(table.parent)
-    around = Path(os.path.commonpath([paths.find(cell).parent for cell in cells]))
-    folder = table.parent if around.is_relative_to(table.parent) else around
-    return Command("label", folder, "" if table == folder / "labels.csv" else Flag("to", table))

@@ -59,7 +59,7 @@ class Edits:
     def notices(self) -> Iterator[str]:
         """Yield what the user may not expect."""
         if self._restored:
-            text = f"{self._name} was behind its log, and has {counted(len(self._restored), 'answer')} again"
+            text = f"{self._name} was behind its log, which has restored {counted(len(self._restored), 'row')}"
             cure = "to be asked again, empty the label and the selection" if self.is_partial else "load it again"
             yield f"{text}: {listed(self._restored, 3)} ({cure})"
         if self._overruled:
@@ -68,19 +68,13 @@ class Edits:
             yield f"rows were deleted from {self._name}, so their images are open again: {examples(self._deleted)}"
 
     def _rows_then(self) -> dict[int, Row]:
-        """The rows that the table had when it was written, and those that were typed into it."""
+        """The rows that the table had when it was written."""
         rows: Iterable[tuple[int, Row | None]] = self._history.rows.items()
         if self.revision not in ("", self._history.revision):
-            rows = ((key, self._row_then(key)) for key in self._history.rows)
+            rows = (
+                (key, self._history.row_at(key, self._history.numbers[self.revision])) for key in self._history.rows
+            )
         return {key: row for key, row in rows if row and any(row.entry)}
-
-    def _row_then(self, key: int) -> Row | None:
-        row = self._history.row_at(key, self._history.numbers[self.revision])
-        return self._history.rows[key] if not (row and any(row.entry)) and self._is_own(key) else row
-
-    def _is_own(self, key: int) -> bool:
-        """Whether only earlier saves of this table have changed a row. It may then take that back."""
-        return self._history.is_only_edited(key, self.revision)
 
     def _torn(self, table: LabelTable) -> int | None:
         """A short last row is torn, unless a person may have typed it for another image."""
@@ -149,7 +143,7 @@ class Edits:
 
     def _known(self, key: int, line: Line) -> list[Entry]:
         """The entries that are no edit. An edit counts once, however often its spreadsheet is saved."""
-        if self._is_users or self._is_own(key):
+        if self._is_users:
             return [self._history.rows[key].entry]
         if (number := self._number(line)) is None:
             states = [Entry(), *(row.entry for row in self._history.states(key))]
@@ -172,7 +166,6 @@ class Edits:
         rows = {key: row for key in self.missing if (row := self._history.rows[key]).entry == self._then[key].entry}
         if not self._is_users:
             rows = {key: row for key, row in rows.items() if Entry() not in self._history.edits(key, self.revision)}
-        rows |= {key: row for key in self.missing if self._is_own(key) and any((row := self._history.rows[key]).entry)}
         self.rows |= {key: row._replace(entry=Entry()) for key, row in rows.items()}
         present = (row for key, row in rows.items() if key in self._labels.images)
         return [f"{row.picture.path} ({row.entry.label or 'skipped'})" for row in present]

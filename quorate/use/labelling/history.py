@@ -85,12 +85,6 @@ class History:
         states = (state for state in self._states[key] if (state[1].kind, state[1].refers_to) == ("edit", revision))
         return [self._row(key, *state).entry for state in states]
 
-    def is_only_edited(self, key: int, revision: str) -> bool:
-        """Return whether tables that showed this revision have changed a row, and nothing else has since."""
-        number = self.numbers.get(revision, self._count)
-        later = (event for own, event in self._states[key] if own > number and event.kind != "move")
-        return {(event.kind, event.refers_to) for event in later} == {("edit", revision)}
-
     def renamed(self, label: str, since: int = -1) -> str:
         """Return today's name of what a label meant after an event."""
         for number, names in self._renames:
