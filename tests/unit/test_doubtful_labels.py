@@ -75,6 +75,11 @@ def test_other_columns_raise_no_doubt(title, usual, odd):
     assert numbers(found("data").images) == {*NUMBERS}
 
 
+def test_an_answer_of_label_settles_what_was_pending():
+    with_column("status,selection", "done,", "pending,random")
+    assert numbers(read_table("data/labels.csv")) == {*NUMBERS}
+
+
 def test_the_role_skip_settles_only_its_values():
     with_column("status", "done", "rejected")
     assert len(found("data", "--role", "skip=status=rejected").images) == 18

@@ -1,5 +1,6 @@
 """The formats of labelling tools give only the labels that somebody gave, to every reader."""
 
+import csv
 import json
 import sys
 from pathlib import Path
@@ -94,6 +95,23 @@ def test_label_studios_taxonomy_gives_its_leaves():
             }
         ]
     )
+    assert read_by_all(file) == TRUTH
+
+
+@pytest.mark.parametrize("file", ["data/min.json", "data/export.csv", "data/full.json"])
+def test_every_export_of_label_studio_gives_the_same_leaves(file):
+    photos("data/{i}.png", i=NUMBERS)
+    trees = [{"taxonomy": [["shape", KINDS[i % 3]]]} for i in NUMBERS]
+    data = [{"image_to_label": f"/data/local-files/?d={i}.png"} for i in NUMBERS]
+    if file.endswith("csv"):
+        rows = ([*own.values(), json.dumps([tree])] for own, tree in zip(data, trees, strict=True))
+        with open(file, "w", newline="") as out:
+            csv.writer(out).writerows([["image_to_label", "t"], *rows])
+    elif "min" in file:
+        save(file, [own | {"t": [tree]} for own, tree in zip(data, trees, strict=True)])
+    else:
+        results = ([{"result": [{"from_name": "t", "value": tree}]}] for tree in trees)
+        save(file, [{"data": own, "annotations": result} for own, result in zip(data, results, strict=True)])
     assert read_by_all(file) == TRUTH
 
 

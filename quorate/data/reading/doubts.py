@@ -142,12 +142,17 @@ def _about_columns(
         is_of_labels = {cell.lower() for cell in set(cells)} <= YES | NO and _differ(of_one_image, name)
         cancelling = _cancelling(title, set(cells), is_of_labels=is_of_labels)
         pairs = zip(cells, rows, strict=True) if cancelling else ()
-        found = [(cell, row) for cell, row in pairs if cell in cancelling and (cell or not row.cell(SELECTION_COLUMN))]
+        found = [(cell, row) for cell, row in pairs if cell in cancelling and not _is_answered(row, cell)]
         for cell, own in lists_by_key(
             ("*" if len(cancelling) > MOST_NAMED else cell, row) for cell, row in found
         ).items():
             text = f"{own[0].at}{title} is {own[0].cell(name)!r}, which may cancel its label{_others(own)}"
             yield Doubt(f"{title}={cell}", text, own)
+
+
+def _is_answered(row: TableRow, cell: str) -> bool:
+    """Whether a cell only says that a label is still to come, and `quorate label` has given it since."""
+    return cell.lower() in ("", "pending") and bool(row.cell(SELECTION_COLUMN))
 
 
 def _differ(sets: Sequence[Sequence[TableRow]], name: str) -> bool:
