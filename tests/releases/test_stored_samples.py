@@ -35,5 +35,5 @@ def test_a_format_has_a_sample_from_its_commit(number):
 
 def test_the_files_of_labelling_have_a_sample():
     assert FORMATS[11][0] in (HERE / "test_stored_labels.py").read_text()
-    with tarfile.open(HERE / "labels_of_0_39.tar.xz") as archive:
+    with tarfile.open(HERE / "labels_of_0_39.txz") as archive:
         assert "archive/.labels.csv.journal" in archive.getnames()
