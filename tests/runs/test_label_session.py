@@ -170,7 +170,7 @@ def test_an_edit_is_kept_and_answers_that_a_spreadsheet_drops_come_back(archive)
         save(TABLE, "\r\n".join(edited).replace(",", ";"))
         last = session.batch().open[-1]
         session.answer(last, "blue")
-        assert "3 answers" in session.progress().warnings[0]
+        assert "3 rows" in session.progress().warnings[0]
     rows = rows_of(TABLE, ";")
     assert [row["path"] for row in rows] == [*expected, session.path(last).name]
     assert (rows[0]["label"], rows[0]["remark"]) == ("", "blurred")
