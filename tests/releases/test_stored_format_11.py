@@ -1,5 +1,6 @@
 """What commit 6aef4b13 stored opens whole. `tests/support/stored_format_11.py` describes the sample."""
 
+import hashlib
 import json
 import re
 from pathlib import Path
@@ -16,6 +17,7 @@ from quorate.orchestrator.run import continues, stored_experiment
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.migrations.private_solvers import EARLIER_SOLVER
 from quorate.schemas.migrations.sums import MASKED_FOLDS
+from tests.support.labelling import rows_of
 from tests.support.objectives import command
 from tests.support.stored_format_11 import FILES, IMAGE, SAMPLE, SITES, assert_answers, open_simulations, open_sites
 from tests.support.stored_samples import open_sample
@@ -179,9 +181,11 @@ def test_an_export_answers_as_it_did(tmp_path, monkeypatch):
 def test_labelling_goes_on_with_its_table_and_its_batch(tmp_path, monkeypatch):
     expected = open_sample(SAMPLE, tmp_path, monkeypatch)
     table = Path("archive/labels.csv")
-    before = table.read_text()
+    before = rows_of(table)
     assert [Path(image).name for image in quorate.next_images("archive", count=8)] == expected["next_images"]
-    assert table.read_text() == before
+    for row, old in zip(rows_of(table), before, strict=True):
+        assert row.items() >= old.items()
+        assert row["sha256"] == hashlib.sha256((table.parent / old["path"]).read_bytes()).hexdigest()
 
 
 @pytest.mark.parametrize("name", slow_but(SITES, "0.39"))
