@@ -94,7 +94,8 @@ def test_sites_score_all_their_images_as_they_would_themselves_and_send_no_updat
     assert (found["total"]["images"], found["total"]["accuracy"]["value"]) == (60, pytest.approx(56 / 60))
     for site in ("north", "south"):
         shutil.copytree(f"{site}/images", "pooled", dirs_exist_ok=True)
-    for sent, pooled in zip(found["classes"], quorate.evaluate(model, "pooled").scores.classes, strict=True):
+    together = quorate.evaluate(model, "pooled", layout="{owner}/{class}/*")  # both sites have the same pictures
+    for sent, pooled in zip(found["classes"], together.scores.classes, strict=True):
         for name in ("sensitivity", "specificity", "precision", "auc"):
             assert sent[name]["value"] == pytest.approx(getattr(pooled, name).value, abs=0.02 * (name == "auc") + 1e-9)
     assert "all owners 60" in ask(trained)
