@@ -109,7 +109,9 @@ class ClassNames:
 
     def _takes_classes(self, pool: Sequence[Numbering]) -> bool:
         """Whether `classes` names the numbers: the datasets have no names, or the same classes in other words."""
-        own, given, numbers = pool[0].names, self._numbered, numbers_of(pool)
+        own = pool[0].names
+        given = self._numbered
+        numbers = numbers_of(pool)
         if not own or all(numbering.is_confirmed(given) for numbering in pool):
             return True
         # `classes` renames folders such as 1, 2 and 3 by their names, and not by their places.
@@ -157,7 +159,8 @@ class ClassNames:
     def _disagreements(self) -> Iterator[str]:
         """Say which names count where a dataset and `classes` differ."""
         for pool in dataset_numbers.pools(self._numberings):
-            own, given = pool[0].names, self._numbered
+            own = pool[0].names
+            given = self._numbered
             both = (number for number in numbers_of(pool) if number in own and number in given)
             by_place = (number for number in both if own[number] not in self._given)
             number = next((n for n in by_place if self._renamed(own[n]) != self._renamed(given[n])), None)

@@ -45,7 +45,8 @@ from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.schemas.splits import shared_tests_warning
 
 Row = dict[str, Any]
-NUMBERING, PLACE = "numbering", "place"
+NUMBERING = "numbering"
+PLACE = "place"
 """Keys of a row that are no columns of the table: the index of its labels' numbering, and its item in words."""
 
 KINDS = {"label": "one label", "labels": "a list of labels", "caption": "captions"}

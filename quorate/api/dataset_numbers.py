@@ -149,7 +149,8 @@ def refuse_stale_names(pool: Sequence[Numbering], everybody: Sequence[Numbering]
 
     everybody: all numberings, because the advised `classes` must list their classes too.
     """
-    numbers, names = numbers_of(pool), pool[0].names
+    numbers = numbers_of(pool)
+    names = pool[0].names
     is_few = len(numbers) > 1 and _are_first_few(numbers, names)
     if is_few and not any(own.has_vectors or own.is_confirmed(names) for own in pool):
         used = [names[number] for number in numbers]

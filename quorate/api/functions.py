@@ -303,7 +303,8 @@ def adapt(
         keep=keep,
         drop=drop,
     )
-    folder, kept = Path(to).expanduser(), adapting.shares_to_keep(keep_shares, shares)
+    folder = Path(to).expanduser()
+    kept = adapting.shares_to_keep(keep_shares, shares)
     adapting.check_target(folder)
     with standard_settings(), ExitStack() as stack:
         parent = _opened(model, stack, check_objective)

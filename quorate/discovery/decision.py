@@ -79,7 +79,8 @@ def _tried(files: Files, cache: Path, *, is_site: bool) -> Decision:
 
 def _owner_columns(decision: Decision) -> list[Answer]:
     """Return the columns whose titles name owners, if there are several that disagree."""
-    recipe, files = decision.trial.reading.recipe, decision.files
+    recipe = decision.trial.reading.recipe
+    files = decision.files
     if "owner" in files.choices.roles or not (recipe.main_column("owner") and (family := files.family_of(recipe))):
         return []
     columns = family.members[0][0]

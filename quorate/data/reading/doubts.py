@@ -63,7 +63,8 @@ class Doubt(NamedTuple):
 
 def dropped(doubts: Sequence[Doubt], keep: Collection[str], drop: Collection[str]) -> list[Doubt]:
     """Return the doubts whose rows or images the user leaves out. Raises Unsure for those that are still open."""
-    kept, unwanted = set(map(reading, keep)), set(map(reading, drop))
+    kept = set(map(reading, keep))
+    unwanted = set(map(reading, drop))
     if unsettled := [doubt for doubt in doubts if reading(doubt.name) not in kept | unwanted]:
         names = tuple(dict.fromkeys(doubt.name for doubt in unsettled))
         readings = [({"drop": names}, "leave these out"), ({"keep": names}, "take their labels as they are")]

@@ -102,11 +102,14 @@ def _check(file: TableFile, path_column: str, label_column: str) -> None:
         log = _Log(table.with_name(f".{table.name}.log").read_bytes())
     except OSError:
         return
-    places, paths = LoggedPlaces(log.places), TablePaths(table.parent)
+    places = LoggedPlaces(log.places)
+    paths = TablePaths(table.parent)
     by_path = {path: key for (path, _), key in log.places.items()}
     shown = defaultdict[str, list[str]](list)
     for row in file.rows():
-        path, sha256, label = row.cell(path_column), row.cell(HASH_COLUMN).lower(), row.cell(label_column)
+        path = row.cell(path_column)
+        sha256 = row.cell(HASH_COLUMN).lower()
+        label = row.cell(label_column)
         if places.is_mixed_up(path, sha256, paths):
             again = advise("; or move the table away, and {} writes it again", Command("label"))
             raise DataError(f"{row.at}{path} {MIXED_UP}", hint=UNDO_THE_SORT + again)

@@ -204,7 +204,8 @@ class Columns:
         column = self.roles.get("label", self.roles.get("labels"))
         if column is None or self._chosen.keys() & TARGETS or self.is_review:
             return None
-        sheet, role = self.whole, "label" if "label" in self.roles else "labels"
+        sheet = self.whole
+        role = "label" if "label" in self.roles else "labels"
         rivals = rival_columns(sheet, column, self._free, self._known)[: MOST_OPTIONS - 1]
         own, *others = (self.answer(role, place) for place in (column, *rivals))
         if self._title(column).is_of_a_model or {"class", "probability"} <= set(sheet.header[column:]):
@@ -435,7 +436,8 @@ class Columns:
 
     def _has_several_labels(self, column: int) -> bool:
         """Whether cells list several labels, or rows do below a title such as `labels`."""
-        sheet, cells = self.sheet, self.sheet.values(column)
+        sheet = self.sheet
+        cells = self.sheet.values(column)
         if sheet.export and sheet.export.has_several_labels and sheet.header[column] == sheet.export.label:
             return True
         is_plural = plain(sheet.header[column]).endswith("labels")
@@ -448,7 +450,8 @@ class Columns:
 
     def _rows_differ(self, column: int) -> bool:
         """Whether one annotator has given more than a few images different labels."""
-        sheet, cells = self.sheet, self.sheet.values(column)
+        sheet = self.sheet
+        cells = self.sheet.values(column)
         annotators = sheet.values(column_indices(sheet.header).get(ANNOTATOR, sheet.path))
         rows = zip(sheet.values(sheet.path), annotators, cells, strict=True)
         answers = {(path, annotator, reading(cell)) for path, annotator, cell in rows if cell not in NO_LABEL}

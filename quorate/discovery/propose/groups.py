@@ -86,7 +86,8 @@ def _lists_others(column: ColumnField, files: Files) -> bool:
     """Whether the paths in a table lead to other pictures, which only share their names with the images."""
     if not column.family:
         return False
-    sheet, index = column.family.sheets[0], files.tables.index
+    sheet = column.family.sheets[0]
+    index = files.tables.index
     cells = [cell for cell in sample(sheet.values(sheet.path)) if cell and index.named(cell)]
     pairs = ((TablePaths(sheet.file.parent).find(cell), index.root / index.named(cell)[0]) for cell in cells)
     return 2 * sum(os.path.isfile(listed) and not are_same(listed, image) for listed, image in pairs) > len(cells)

@@ -20,7 +20,8 @@ class Confirmation:
     """The terminal shows `found`, and the page of `quorate init` shows all."""
 
     def __init__(self, decision: Decision) -> None:
-        self.trial, self.files = decision.trial, decision.files
+        self.trial = decision.trial
+        self.files = decision.files
 
     @cached_property
     def pairs(self) -> list[Pair]:

@@ -60,8 +60,10 @@ def _contents(images: Images, owners: Owners) -> Iterator[str]:
 
 
 def _findings(read: Read, training: Training) -> Iterator[Finding]:
-    images, owners = read.images, read.owners
-    tested, twins = training.split(read.data, images, owners), Twins(images.paths)
+    images = read.images
+    owners = read.owners
+    tested = training.split(read.data, images, owners)
+    twins = Twins(images.paths)
     doubts = doubts_of(images, tested, twins)
     yield from (*images.findings, *data_findings(images, tested), *doubts)
     yield from (*shared_groups(list(owners.clients.values())), *name_findings(images.classes), *_named_test(images))

@@ -207,7 +207,10 @@ def experiment_for(
     read: Read, test: CentralReading | None, name: str, cache: Path, training: Training, *, spell: Spelling = str
 ) -> Proposal:
     """An experiment for data that have been read, without the lines on what they hold. Raises ConfigError."""
-    data, found, owners, note = read.data, read.images, read.owners, read.note
+    data = read.data
+    found = read.images
+    owners = read.owners
+    note = read.note
     method = training.method_for(found.objective)
     backbone, reason = (
         (training.backbone, _origin(training.backbone)) if training.backbone else fitting_backbone(owners)

@@ -60,7 +60,8 @@ def several_labels(images: Images) -> list[str]:
     """A line on the images with several labels and with none, if there can be such."""
     if images.objective != "multi_label":
         return []
-    several, without = sum(len(own) > 1 for own in images.texts), images.texts.count(())
+    several = sum(len(own) > 1 for own in images.texts)
+    without = images.texts.count(())
     none = "no known one" if images.unknown else "none"
     return [f"an image may have several labels: {several:,} have more than one, and {without:,} have {none}"]
 

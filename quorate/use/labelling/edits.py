@@ -16,7 +16,8 @@ from quorate.use.labelling.events import Entry, Event, Picture, Row
 from quorate.use.labelling.labels import Labels
 from quorate.use.labelling.table import LabelTable, Line
 
-FEW_ROWS, FEW_SHARE = 3, 0.1
+FEW_ROWS = 3
+FEW_SHARE = 0.1
 """If more rows than both of these are missing, the table was filtered or cut off, and nobody has deleted them."""
 
 
@@ -85,7 +86,8 @@ class Edits:
         return None if is_new else table.unfinished
 
     def _check_rows_are_whole(self, table: LabelTable) -> None:
-        logged, paths = LoggedPlaces(self._history.keys), TablePaths(table.file.parent)
+        logged = LoggedPlaces(self._history.keys)
+        paths = TablePaths(table.file.parent)
         for place, line in () if self._is_users else self._lines.items():
             if logged.is_mixed_up(*line.row.picture.place, paths):
                 raise DataError(
