@@ -18,6 +18,7 @@ from quorate.schemas.scores._trust import Trust
 from quorate.schemas.scores.benefit import Benefit, Change, Question
 from quorate.schemas.scores.central_test import CentralTest
 from quorate.schemas.scores.class_scores import Cell, ClassScores, Scores
+from quorate.schemas.scores.headline import Headline
 from quorate.schemas.scores.noisy import NoisyScores
 from quorate.schemas.scores.overall import Overall
 from quorate.schemas.scores.ranking import Ranking
@@ -160,6 +161,7 @@ class Report(Frozen):
     seconds: float = Field(ge=0, description="wall seconds from the first to the last event, pauses included")
     virtual_seconds: float | None = Field(None, description="virtual seconds; null for a run on the wall clock")
     objective: StoredObjective = Field("single_label", description="decides what accuracy means (docs/data.md)")
+    headline: Headline = Field(Headline(unstated="untested"), description="of the last version")
     accuracy: Accuracies
     scored_with: ScoredWith = Field(
         "joint",

@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 
 from quorate.infra.terminal.formatting import counted, listed, percent
-from quorate.orchestrator.outcome.confidence_intervals import share_interval
-from quorate.orchestrator.outcome.retrieval import retrieval_at
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.retrieval import retrieval_at
 from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.schemas.scores.class_scores import _units
+from quorate.schemas.scores.intervals import share_interval
 from quorate.schemas.scores.overall import FEWEST_OF_OWNER
 
 MOST_NAMED = 3

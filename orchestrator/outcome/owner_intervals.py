@@ -1,10 +1,11 @@
 """The 95 % interval of one owner's score, which counts a patient or another group once."""
 
-from quorate.orchestrator.outcome.confidence_intervals import _grouped_wilson, auc_interval
-from quorate.orchestrator.outcome.retrieval import mean_recalls
+from quorate.orchestrator.outcome.confidence_intervals import _grouped_wilson
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.measure import Measure, scores_in
+from quorate.schemas.from_events.retrieval import mean_recalls
 from quorate.schemas.scores.class_scores import _units
+from quorate.schemas.scores.intervals import auc_interval
 from quorate.schemas.scores.ranking import AUC_VARIANCE
 from quorate.schemas.scores.retrieval import ReportedRecalls
 

@@ -7,49 +7,36 @@ from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome._sentences import MOST_NAMED, Detail
 from quorate.orchestrator.outcome.weak_classes import is_weak
 from quorate.schemas.advice import Command, advise
-from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.overall import noisy_scores_at as noisy_scores_at  # noqa: PLC0414
 from quorate.schemas.report import Report
-from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores, NoisyShare
+from quorate.schemas.scores.noisy import NoisyScores, NoisyShare
 
 MEANING = (
     "The sites sent noisy counts of right and wrong answers on their test images, within the run's epsilon. The 95 % "
     "intervals cover that noise and the choice of the images. With privacy per group, each group counts once. A site's "
     "exact scores and its own model are not private, and stay there."
 )
-WIDEST = 0.8
-"""A share with a wider interval says nothing, and is not shown."""
 UNKNOWN = "unknown"
 ASK_SITES = advise("before you use it, ask each site what `{}` shows there", Command("runs"))
 BALANCE = "a rare class needs method.params.class_weight: balanced, or more images"
 
 
-def noisy_scores_at(evaluations: Evaluations, version: int) -> NoisyScores | None:
-    """Return None if no site has sent noisy counts of this version."""
-    sent = evaluations.reported(version, "noisy_counts")
-    counts = {site: NoisyCounts.model_validate(own) for site, own in sent.items()}
-    return NoisyScores.of(counts, evaluations.classes) if counts else None
-
-
 def interval(share: NoisyShare) -> str:
     """Return e.g. `45 to 70 %`, rounded outwards. Every noisy share is shown through this function or `figure`."""
     low, high = floor(round(100 * share.low, 6)), ceil(round(100 * share.high, 6))
-    return f"{low} to {high} %" if _is_telling(share) else UNKNOWN
+    return f"{low} to {high} %" if share.is_telling else UNKNOWN
 
 
 def figure(share: NoisyShare) -> str:
     """Return e.g. `about 58 % (45 to 70 %)`."""
-    return f"about {100 * share.value:.0f} % ({interval(share)})" if _is_telling(share) else UNKNOWN
-
-
-def _is_telling(share: NoisyShare) -> bool:
-    return share.high - share.low <= WIDEST
+    return f"about {100 * share.value:.0f} % ({interval(share)})" if share.is_telling else UNKNOWN
 
 
 def headline(scores: NoisyScores) -> str:
     """Return what follows "the model has"."""
-    if not _is_telling(scores.accuracy):
+    if not scores.accuracy.is_telling:
         return "an unknown accuracy: the test images are too few for the noise"
-    before = f", against {figure(scores.zero_shot)} without training" if _is_telling(scores.zero_shot) else ""
+    before = f", against {figure(scores.zero_shot)} without training" if scores.zero_shot.is_telling else ""
     return f"an accuracy of {figure(scores.accuracy)}{before}"
 
 
@@ -69,13 +56,13 @@ def sentences(report: Report) -> Iterator[str]:
 def is_doubtful(report: Report) -> bool:
     """Whether the sites of a private run have not shown that its model is of use."""
     if scores := report.noisy_scores:
-        return bool(scores.lost) or scores.gain <= scores.margin or not _is_telling(scores.accuracy)
+        return bool(scores.lost) or scores.gain <= scores.margin or not scores.accuracy.is_telling
     return bool(report.privacy and report.privacy.unit != "client" and report.accuracy.mean is None)
 
 
 def _against_zero_shot(scores: NoisyScores) -> str:
     gain = f"({100 * scores.gain:+z.0f} ± {100 * scores.margin:.0f} points)"
-    if scores.margin >= 1 or not _is_telling(scores.accuracy):
+    if scores.margin >= 1 or not scores.accuracy.is_telling:
         return f"the model does not clearly beat zero-shot (the noise hides the difference): {ASK_SITES}"
     if scores.gain > scores.margin:
         return Detail(f"the model beats zero-shot {gain}")

@@ -7,10 +7,6 @@ from typing import Any
 from quorate.orchestrator.outcome import absences, new_owners, pace, tuning
 from quorate.orchestrator.outcome._trust import trust_at
 from quorate.orchestrator.outcome.central_test import central_test_at
-from quorate.orchestrator.outcome.overall import overall_at
-from quorate.orchestrator.outcome.private_scores import noisy_scores_at
-from quorate.orchestrator.outcome.ranking import ranking_at
-from quorate.orchestrator.outcome.retrieval import long_captions_in, retrieval_at
 from quorate.orchestrator.outcome.reviews import review_at
 from quorate.orchestrator.outcome.untested import untested_in
 from quorate.schemas import events as kinds
@@ -21,7 +17,11 @@ from quorate.schemas.events import AcceptedEvent, AnsweredEvent, AskedEvent, Clo
 from quorate.schemas.from_events._questions import Answers
 from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.headline import headline_at
+from quorate.schemas.from_events.overall import noisy_scores_at, overall_at
 from quorate.schemas.from_events.protection import why_all_wait
+from quorate.schemas.from_events.ranking import ranking_at
+from quorate.schemas.from_events.retrieval import long_captions_in, retrieval_at
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.from_events.visitors import VisitorsChoice
 from quorate.schemas.migrations import exposures, folds
@@ -92,9 +92,10 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
     return {
         "version": version,
         "early": evaluations.early_start.model_at(version),
+        "headline": headline_at(evaluations, version),
         "accuracy": evaluations.report(version),
         "scored_with": evaluations.scored_with(version),
-        "overall": overall_at(evaluations, version),
+        "overall": overall_at(evaluations, version) if evaluations.objective == "single_label" else None,
         "ranking": ranking_at(evaluations, version),
         "retrieval": retrieval_at(evaluations, version),
         "central_test": central_test_at(evaluations, version),

@@ -19,7 +19,7 @@ from quorate.infra.disk.file_status import exists, is_file
 from quorate.infra.formats.safetensors_header import read_metadata
 from quorate.orchestrator.storage.commits import LARGEST
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
-from quorate.orchestrator.storage.journal import read_beginning, read_ends
+from quorate.orchestrator.storage.journal import read_beginning, read_ends, read_journal
 from quorate.orchestrator.storage.keys import is_run_name
 from quorate.orchestrator.storage.places import BACKBONE, places_of
 from quorate.orchestrator.storage.run_listing import runs_with
@@ -35,6 +35,7 @@ from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.visitors import VisitorsChoice
 from quorate.schemas.migrations import causes as stored_causes
 from quorate.schemas.migrations import exposures as stored_exposures
+from quorate.schemas.migrations import headlines as stored_headlines
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event, variant_to_use
 from quorate.schemas.splits import SplitRecord
@@ -212,11 +213,14 @@ _STORED_REPORT: TypeAdapter[Report] = TypeAdapter(
 def stored_report(path: Path) -> Report:
     """The same with the name that the run began with, by which the store and the sites know it."""
     try:
-        return _STORED_REPORT.validate_json(files.read_whole(path, LARGEST))
+        report = _STORED_REPORT.validate_json(files.read_whole(path, LARGEST))
     except FileNotFoundError:
         raise ConfigError(f"there is no {path}", hint=Command("runs") + " lists what there is") from None
     except (OSError, ValidationError) as e:
         raise ConfigError(f"{path} is not a report: {str(e).splitlines()[0]}") from None
+    with suppress(ConfigError):  # those who need the journal say that it is damaged
+        return stored_headlines.with_headline(report, lambda: read_journal(path.parent))
+    return report
 
 
 def present_name(facts: AdapterFacts, file: Path) -> str:

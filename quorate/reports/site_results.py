@@ -7,7 +7,6 @@ from rich.console import Console
 
 from quorate.infra.terminal.formatting import ago, counted, percent, print_lines, table
 from quorate.orchestrator.outcome import reviews
-from quorate.orchestrator.outcome.retrieval import mean_recalls
 from quorate.orchestrator.storage.kept_versions import (
     early_model,
     evaluations_up_to,
@@ -15,6 +14,7 @@ from quorate.orchestrator.storage.kept_versions import (
 from quorate.reports import retrieval
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events.retrieval import mean_recalls
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.scores.class_scores import _units
 from quorate.schemas.scores.ranking import AUC, ZERO_SHOT_AUC

@@ -16,6 +16,7 @@ from quorate.schemas.objective import Objective
 from quorate.schemas.privacy import keeps_scores
 from quorate.schemas.report import Accuracies, HeldOut, ScoredWith
 from quorate.schemas.run_records import Event
+from quorate.schemas.scores._paired import FOLD_FACTOR
 from quorate.schemas.scores.benefit import Benefit
 from quorate.schemas.scores.class_changes import ClassChanges
 from quorate.schemas.scores.class_scores import (
@@ -24,6 +25,7 @@ from quorate.schemas.scores.class_scores import (
     Predictions,
     Scores,
     _pooled,
+    _units,
     add_up,
     class_scores,
     mean_scores,
@@ -315,6 +317,15 @@ class Evaluations:
     def grouped_pairs(self, version: int, owner: str) -> float:
         """How many pairs of an owner's test images belong to one group, or are copies."""
         return max(0.0, float(self.facts.get(version, {}).get(owner, {}).get("grouped_pairs", 0.0)))
+
+    def test_images(self, owners: Iterable[str]) -> dict[str, int]:
+        """The numbers of test images of those of the owners that have some."""
+        return {owner: int(n) for owner in owners if 1 <= (n := self.examples.get(owner, 0)) <= 2**53}
+
+    def units(self, version: int, images: Mapping[str, int]) -> float:
+        """How many independent images the test of these owners is worth. images: as from `test_images`."""
+        pairs = sum(self.grouped_pairs(version, owner) for owner in images)
+        return _units(sum(images.values()), pairs) / (FOLD_FACTOR if self.cross_validated else 1)
 
     def reported(self, version: int, fact: str) -> dict[str, Any]:
         """A fact of each training client that has reported it."""

@@ -6,14 +6,13 @@ An owner's AUC or mean recall takes the place of its accuracy, so the same code 
 from collections.abc import Mapping
 from copy import copy
 from statistics import fmean
-from typing import Any, Literal
+from typing import Any
 
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.report import Accuracies, HeldOut, Report
+from quorate.schemas.scores.headline import Measure as Measure  # noqa: PLC0414
 from quorate.schemas.scores.ranking import AUC, ZERO_SHOT_AUC, OwnerRanking
 from quorate.schemas.scores.retrieval import Recalls
-
-Measure = Literal["accuracy", "AUC", "recall"]
 
 
 def measure_of(report: Report) -> Measure:

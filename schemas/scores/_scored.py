@@ -8,16 +8,9 @@ from pydantic import Field
 from quorate.schemas.base import Frozen
 from quorate.schemas.objective import Objective
 from quorate.schemas.scores.class_scores import Cell, OptionalShare
+from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.intervals import Estimate as Estimate  # noqa: PLC0414
 from quorate.schemas.scores.review import Review
-
-
-class Estimate(Frozen):
-    """A score with its 95 % interval, which counts the images of a patient or another group as one."""
-
-    value: float
-    low: float
-    high: float
-
 
 OptionalEstimate = Annotated[Estimate | None, Field(exclude_if=operator.not_)]
 OptionalCount = Annotated[int, Field(exclude_if=operator.not_)]
@@ -113,6 +106,7 @@ class Evaluation(Frozen):
     model: str = Field(description="its run and version, and its variant or owner if it has one")
     sha256: str = Field(description="of its tensors")
     objective: Objective
+    headline: Headline = Field(description="on the images that the model has not learned from")
     scores: Scores = Field(description="on all images")
     unseen: Scores | None = Field(description="without those of `seen`; null if that leaves all images, or none")
     by: dict[str, dict[str, Scores]] = Field(description="on all images, for each value of each column")
@@ -135,8 +129,7 @@ class Evaluation(Frozen):
         return self.scores.accuracy.value
 
     def __repr__(self) -> str:
-        name, score = ("mean AUC", auc.value) if (auc := self.scores.mean_auc) else ("accuracy", self.accuracy)
-        return f"<evaluation of {self.model}: {name} {100 * score:.1f} % on {self.scores.images:,} images>"
+        return f"<evaluation of {self.model}: {self.headline.name} {self.headline}>"
 
 
 class Accuracy(Frozen):
@@ -150,6 +143,7 @@ class EvaluationAtSites(Frozen):
     """A model on the images of sites, as far as their policies let the scores leave."""
 
     run: str = Field(description="the run that has asked the sites")
+    headline: Headline
     total: Accuracy | None = Field(description="of all owners together; null if no score has arrived")
     owners: dict[str, Accuracy]
     classes: tuple[ScoresOfClass, ...] = Field(description="of the owners that report scores per class")

@@ -18,6 +18,9 @@ HARDLY_EVER = 0.05
 RARELY = 0.2
 """A class with a lower recall counts as lost."""
 
+WIDEST = 0.8
+"""A share with a wider interval says nothing, and is not shown."""
+
 NoisyCount = Annotated[float, Field(ge=-1e12, le=1e12)]
 
 
@@ -53,6 +56,11 @@ class NoisyShare(Frozen):
         value = right / total if total else 0.5
         fitting = [value, *filter(fits, (step / STEPS for step in range(STEPS + 1)))]
         return cls(value=value, low=max(0, min(fitting) - 1 / STEPS), high=min(1, max(fitting) + 1 / STEPS))
+
+    @property
+    def is_telling(self) -> bool:
+        """Whether the interval is narrow enough to show."""
+        return self.high - self.low <= WIDEST
 
 
 class NoisyScores(Frozen):

@@ -6,6 +6,7 @@ from pydantic import Field
 
 from quorate.schemas.base import Frozen
 from quorate.schemas.scores._scored import Estimate, Seen
+from quorate.schemas.scores.headline import Headline
 from quorate.schemas.scores.retrieval import Recalls
 
 
@@ -26,6 +27,7 @@ class RetrievalEvaluation(Frozen):
     model: str = Field(description="its run and version, and its variant or owner if it has one")
     sha256: str = Field(description="of its tensors")
     objective: Literal["captions"] = "captions"
+    headline: Headline = Field(description="on the images that the model has not learned from")
     images: int = Field(description="all that can be read, each once; of over 5,000, a sample is searched")
     captions: int
     recalls: Recalls = Field(description="among all images; `final` has the model's, and `alone` is empty")

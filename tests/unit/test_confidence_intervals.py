@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.orchestrator.outcome.confidence_intervals import wilson
+from quorate.schemas.scores.intervals import wilson
 
 
 def test_half_of_ten_by_hand() -> None:

@@ -11,7 +11,7 @@ from quorate.learning.captions import Captions
 from quorate.learning.method import Examples
 from quorate.learning.retrieval import recalls
 from quorate.learning.training import accuracy
-from quorate.orchestrator.outcome.retrieval import mean_recalls
+from quorate.schemas.from_events.retrieval import mean_recalls
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy
 from quorate.schemas.scores.retrieval import LONG_CAPTIONS

@@ -10,12 +10,12 @@ from typing import Any
 
 from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.outcome.owner_intervals import owner_interval
-from quorate.orchestrator.outcome.ranking import ranking_at
-from quorate.orchestrator.outcome.retrieval import retrieval_at
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import AskedEvent, ClosedEvent, Problem, facts_of, of_type
 from quorate.schemas.from_events.evaluations import Evaluation, Evaluations
 from quorate.schemas.from_events.measure import Measure, measured
+from quorate.schemas.from_events.ranking import ranking_at
+from quorate.schemas.from_events.retrieval import retrieval_at
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.messages import ALL

@@ -7,18 +7,18 @@ from quorate.infra.formats.yaml_files import Document
 from quorate.learning.inference.adapter_file import of_group
 from quorate.orchestrator.experiment import loader, starting_model
 from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
-from quorate.orchestrator.outcome.confidence_intervals import share_interval
-from quorate.orchestrator.outcome.ranking import ClassIntervals
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.advice import Flag
 from quorate.schemas.errors import PluginError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.ranking import ClassIntervals
 from quorate.schemas.messages import VISITORS
 from quorate.schemas.names import assigned
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores._scored import Accuracy, EvaluationAtSites
+from quorate.schemas.scores.intervals import share_interval
 from quorate.schemas.validation_errors import shorten
 
 ROUNDS = {"versions": 0, "in_flight": MAX_IN_FLIGHT, "quorum": MAX_IN_FLIGHT, "floor": 1, "deadline_s": 3600}
@@ -68,6 +68,7 @@ def scores_of(report: Report, events: Sequence[Event]) -> EvaluationAtSites:
     sites = {site: site for site in known.experiment.get("sites", ())}
     return EvaluationAtSites(
         run=report.run,
+        headline=report.headline,
         total=_accuracy(*map(sum, zip(*counts.values(), strict=True))) if counts else None,
         owners={owner: _accuracy(*own) for owner, own in counts.items()},
         classes=ClassIntervals(known, 0).of_classes(),

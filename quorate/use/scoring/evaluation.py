@@ -28,7 +28,7 @@ from quorate.use.scoring.columns import split_by
 from quorate.use.scoring.intervals import Mask
 from quorate.use.scoring.learned import seen_by
 from quorate.use.scoring.retrieval import evaluate_pairs
-from quorate.use.scoring.scores import Answers, calibration, confusion, mistakes, scores
+from quorate.use.scoring.scores import Answers, calibration, confusion, headline, mistakes, scores
 from quorate.use.scoring.shared_names import Translated, asked_of, with_shared_names
 
 
@@ -184,6 +184,7 @@ def _scored(
         model=opened.name,
         sha256=facts.sha256,
         objective="multi_label" if answers.has_several_labels else "single_label",
+        headline=headline(answers, is_seen),
         scores=scores(answers),
         unseen=scores(answers.take(~is_seen)) if _is_part(is_seen) else None,
         by={

@@ -13,10 +13,11 @@ import torch
 
 from quorate.data.images import Indices
 from quorate.data.label_matrix import LabelMatrix
-from quorate.orchestrator.outcome.confidence_intervals import LEVEL, auc_interval, wilson
 from quorate.schemas.objective import ABSENT, PRESENT, UNKNOWN
 from quorate.schemas.scores._paired import Paired, difference, quantile
 from quorate.schemas.scores._scored import Estimate, Gain
+from quorate.schemas.scores.class_scores import _units
+from quorate.schemas.scores.intervals import LEVEL, auc_interval, wilson
 from quorate.workers.scoring._pairing import paired
 from quorate.workers.scoring.ranking import MeanAuc, mean_auc, paired_auc
 
@@ -24,6 +25,12 @@ Mask = npt.NDArray[np.bool_]
 Numbers = npt.NDArray[np.float64]
 
 Z = quantile(1 - LEVEL, intervals=1)
+
+
+def independent(units: Indices) -> float:
+    """How many independent images these are worth."""
+    sizes = np.bincount(units)
+    return _units(len(units), int((sizes * (sizes - 1) // 2).sum()))
 
 
 def share_or_none(hits: Mask, units: Indices, weights: Numbers | None = None) -> Estimate | None:

@@ -13,11 +13,12 @@ from quorate.learning.caption_texts import caption_warnings
 from quorate.learning.captions import Captions
 from quorate.learning.inference.classifier import Classifier, Unreadable, readable
 from quorate.learning.inference.embedder import zero_shot_of
-from quorate.orchestrator.outcome.retrieval import mean_recalls
 from quorate.reports.retrieval import too_long
+from quorate.schemas.from_events.retrieval import mean_recalls
 from quorate.schemas.scores._paired import difference
 from quorate.schemas.scores._scored import Estimate
 from quorate.schemas.scores.class_scores import _units
+from quorate.schemas.scores.headline import Headline
 from quorate.schemas.scores.retrieval import Recalls
 from quorate.schemas.scores.retrieval_evaluation import RecallGain, RetrievalEvaluation
 from quorate.use.labelled.source import Labelled
@@ -85,6 +86,16 @@ def _recalls(model: Scored, zero_shot: Scored, places: Places) -> Recalls:
     return mean_recalls([reported], [_units(reported.images, grouped_pairs(own.unit_numbers))])
 
 
+def _headline(recalls: Recalls, searched: Scored) -> Headline:
+    return Headline(
+        measure="recall",
+        score=recalls.final["mean"],
+        images=recalls.images,
+        units=_units(recalls.images, grouped_pairs(searched.unit_numbers)),
+        zero_shot=recalls.zero_shot.get("mean"),
+    )
+
+
 def _gain(model: Scored, other: Scored, places: Places) -> RecallGain:
     after, before = _among(model, places), _among(other, places)
     z = NORMAL.inv_cdf(0.975)
@@ -102,13 +113,17 @@ def _scored(
     seen, is_seen = seen_by(opened, labelled, site)
     everything = _once(labelled.images)
     unseen = _unseen(everything, is_seen)
+    recalls = _recalls(own, zero_shot, everything)
+    of_unseen = _recalls(own, zero_shot, unseen) if unseen else None
+    headline = _headline(of_unseen or recalls, _among(own, unseen or everything))
     evaluation = RetrievalEvaluation(
+        headline=headline.without_score("seen") if is_seen[everything].all() else headline,
         model=opened.name,
         sha256=opened.adapter.facts.sha256,
         images=len(everything),
         captions=sum(len(labelled.images.texts[place]) for place in everything),
-        recalls=_recalls(own, zero_shot, everything),
-        unseen=_recalls(own, zero_shot, unseen) if unseen else None,
+        recalls=recalls,
+        unseen=of_unseen,
         by={
             name: {value: _recalls(own, zero_shot, places) for value, places in parts.items()}
             for name, parts in columns.items()

@@ -15,7 +15,8 @@ from quorate.data.label_matrix import LabelMatrix
 from quorate.schemas.objective import ABSENT, UNKNOWN
 from quorate.schemas.scores._scored import Bin, Calibration, Estimate, Flags, Mistake, Scores, ScoresOfClass
 from quorate.schemas.scores.class_scores import Cell
-from quorate.use.scoring.intervals import Mask, Numbers, auc, average_precision, share, share_or_none
+from quorate.schemas.scores.headline import Headline
+from quorate.use.scoring.intervals import Mask, Numbers, auc, average_precision, independent, share, share_or_none
 
 BINS = 10
 
@@ -80,6 +81,21 @@ def scores(answers: Answers) -> Scores:
         mean_auc=auc(*ranking) if answers.has_several_labels else None,
         average_precision=average_precision(*ranking) if answers.has_several_labels else None,
         unknown=sum(c.unknown for c in classes),
+    )
+
+
+def headline(answers: Answers, is_seen: Mask) -> Headline:
+    """The score on the images that the model has not learned from."""
+    if is_seen.all():
+        return headline(answers, ~is_seen).without_score("seen")
+    unseen = answers.take(~is_seen)
+    ranking = unseen.labels[:, : unseen.known], unseen.probabilities, unseen.units
+    mean_auc = auc(*ranking) if unseen.has_several_labels else None
+    return Headline(
+        measure="AUC" if mean_auc else "accuracy",
+        score=mean_auc or share(unseen.right, unseen.units),
+        images=len(unseen.units),
+        units=independent(unseen.units),
     )
 
 

@@ -1,14 +1,14 @@
 """How well a version ranks the images of several labels, with intervals that count patients."""
 
 from collections.abc import Collection, Sequence
-from statistics import fmean, harmonic_mean
+from statistics import fmean
 
-from quorate.orchestrator.outcome.confidence_intervals import auc_interval, share_interval
 from quorate.schemas.from_events._questions import Answers
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.objective import THRESHOLD
-from quorate.schemas.scores._scored import Estimate, ScoresOfClass
+from quorate.schemas.scores._scored import ScoresOfClass
 from quorate.schemas.scores.class_scores import ClassScores, _units, class_totals
+from quorate.schemas.scores.intervals import Estimate, auc_interval, mean_auc_interval, share_interval
 from quorate.schemas.scores.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC, OwnerRanking, Ranking
 from quorate.schemas.scores.thresholds import Decisions
 
@@ -17,25 +17,31 @@ def ranking_at(evaluations: Evaluations, version: int) -> Ranking | None:
     """Return None if no training owner has reported an AUC."""
     if not (owners := _of_owners(evaluations, version, evaluations.clients)):
         return None
-    scores, questions = ClassIntervals(evaluations, version), Answers(evaluations, version, by_auc=True)
-    pooled, variance = evaluations.scores(version).auc, _variance(evaluations, version, owners)
-    if pooled is None:
-        auc = _without_classes(evaluations, version, owners, variance)
-        before = [owner.zero_shot for owner in owners.values() if owner.zero_shot is not None]
-        zero_shot = fmean(before) if len(before) == len(owners) else None
-    else:
-        auc, zero_shot = scores.mean_auc(pooled, variance), evaluations.zero_shot_scores(version).auc
+    questions = Answers(evaluations, version, by_auc=True)
+    auc, zero_shot = mean_auc_at(evaluations, version)
     return Ranking(
         auc=auc,
         zero_shot=zero_shot,
         owners=owners,
         held_out=_of_owners(evaluations, version, evaluations.held_out),
-        labels=scores.of_classes(),
+        labels=ClassIntervals(evaluations, version).of_classes(),
         own_images=questions.question("own_images"),
         other_owners=questions.question("other_owners"),
         personal=questions.question("personal") if evaluations.spec.get("personal") else None,
         earlier=questions.earlier(),
     )
+
+
+def mean_auc_at(evaluations: Evaluations, version: int) -> tuple[Estimate, float | None]:
+    """Return the mean AUC over all test images, and that without training. A training owner must have reported one."""
+    owners = _of_owners(evaluations, version, evaluations.clients)
+    variance = _variance(evaluations, version, owners)
+    if (pooled := evaluations.scores(version).auc) is not None:
+        auc = ClassIntervals(evaluations, version).mean_auc(pooled, variance)
+        return auc, evaluations.zero_shot_scores(version).auc
+    before = [owner.zero_shot for owner in owners.values() if owner.zero_shot is not None]
+    zero_shot = fmean(before) if len(before) == len(owners) else None
+    return _without_classes(evaluations, version, owners, variance), zero_shot
 
 
 class ClassIntervals:
@@ -64,10 +70,9 @@ class ClassIntervals:
         return tuple(map(self._of_class, self._classes, self._decisions, strict=False))
 
     def mean_auc(self, value: float, variance: float) -> Estimate:
-        """Return the interval of the mean over the labels, as if they were independent, or wider with `variance`."""
+        """Return the mean over the labels with its interval."""
         sizes = [self._sizes(c) for c in self._classes if c.auc is not None and all(self._sizes(c))] or [(1.0, 1.0)]
-        with_label, without = (len(sizes) * harmonic_mean(side) for side in zip(*sizes, strict=True))
-        return auc_interval(value, with_label, without, variance)
+        return mean_auc_interval(value, sizes, variance)
 
     def _of_class(self, scores: ClassScores, decided: Decisions) -> ScoresOfClass:
         """Where sites do not say how many pairs of images in one group a score rests on, all may count."""

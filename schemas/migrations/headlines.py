@@ -1,0 +1,15 @@
+"""Reports before format 12 have no headline. The journal of their run has all that it needs."""
+
+from collections.abc import Callable, Iterable
+
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.headline import headline_at
+from quorate.schemas.report import Report
+from quorate.schemas.run_records import Event
+
+
+def with_headline(report: Report, read_journal: Callable[[], Iterable[Event]]) -> Report:
+    """Return a stored report with its headline."""
+    if "headline" in report.model_fields_set:
+        return report
+    return report.model_copy(update={"headline": headline_at(Evaluations(read_journal()), report.version)})

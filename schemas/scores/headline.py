@@ -1,0 +1,72 @@
+"""The one score that stands for a model, in runs, at sites and in `evaluate`, and its wording."""
+
+from math import ceil, floor
+from typing import Literal, Self
+
+from pydantic import Field, NonNegativeInt
+
+from quorate.schemas.base import Frozen
+from quorate.schemas.scores.intervals import Estimate
+
+Measure = Literal["accuracy", "AUC", "recall"]
+"""The accuracy with one class per image, the mean AUC with several labels, and the mean recall with captions."""
+
+Unstated = Literal["untested", "kept_at_sites", "noise", "near_copies", "seen"]
+"""Why no score is stated."""
+
+REASONS: dict[Unstated, str] = {
+    "untested": "no test image was scored",
+    "kept_at_sites": "the sites keep their scores",
+    "noise": "the test images are too few for the noise",
+    "near_copies": "too many test images have a near copy in training",
+    "seen": "the model has learned from all these images, or from their patients or groups",
+}
+
+NAMES: dict[Measure, str] = {"accuracy": "accuracy", "AUC": "mean AUC", "recall": "mean recall"}
+
+
+class Headline(Frozen):
+    """The score over all test images, with their number and a 95 % interval. Shares are 0 to 1."""
+
+    measure: Measure = Field("accuracy", description="the mean AUC with several labels, the mean recall with captions")
+    score: Estimate | None = Field(None, description="null if none is stated")
+    images: NonNegativeInt = Field(0, description="number of test images")
+    units: float = Field(0.0, ge=0, description="how many independent images they are worth")
+    zero_shot: float | None = Field(None, description="the score without training, on the same images")
+    is_noisy: bool = Field(
+        False, description="all figures come from noisy counts, in which a private group counts once"
+    )
+    unstated: Unstated | None = Field(None, description="why `score` is null")
+
+    @property
+    def value(self) -> float | None:
+        """The score without its interval."""
+        return self.score.value if self.score else None
+
+    @property
+    def name(self) -> str:
+        """What texts call the measure."""
+        return NAMES[self.measure]
+
+    @property
+    def reason(self) -> str:
+        """Why no score is stated; empty if one is."""
+        return "" if self.score else REASONS[self.unstated or "untested"]
+
+    def without_score(self, why: Unstated) -> Self:
+        """Return it with the number of images alone."""
+        return self.model_copy(update={"score": None, "zero_shot": None, "unstated": why})
+
+    def __str__(self) -> str:
+        """Return e.g. `88.6 % on 88 test images (95 % interval 80 to 94)`, or `not stated, because ...`."""
+        if self.score is None:
+            return f"not stated, because {self.reason}"
+        images = f"{self.images:,} test image{'' if self.images == 1 else 's'}"
+        if self.is_noisy:
+            return f"about {100 * self.score.value:.0f} % on about {images} (95 % interval {bounds(self.score)})"
+        return f"{100 * self.score.value:.1f} % on {images} (95 % interval {bounds(self.score)})"
+
+
+def bounds(score: Estimate) -> str:
+    """Return an interval in whole percent, rounded outwards, e.g. `80 to 94`."""
+    return f"{floor(round(100 * score.low, 6))} to {ceil(round(100 * score.high, 6))}"
