@@ -7,6 +7,8 @@ import ast
 import importlib
 import importlib.util
 import os
+import sys
+import traceback
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -46,7 +48,7 @@ def load(package: str, choice: Choice, *, allowed: Collection[str] | None = None
     except QuorateError:
         raise
     except Exception as e:  # a plugin from outside may raise anything
-        raise PluginError(f"cannot create {choice.name}: {type(e).__name__}: {e}") from e
+        raise PluginError(f"cannot create {choice.name}: {described(e, [choice.name])}") from e
     for name in getattr(created, "needs_consent", ()):
         if allowed is not None and name not in allowed:
             action, key = ("sends images to", "endpoints") if "://" in name else ("loads", "plugins")
@@ -90,6 +92,26 @@ def plugin_class(package: str, name: str, *, allowed: Collection[str] | None = N
     if len(plugins) != 1:
         raise PluginError(f"{package}.{name} has {len(plugins)} classes with Params instead of one")
     return plugins[0]
+
+
+def is_outside(name: str) -> bool:
+    """Whether a name with a colon begins with a module of this machine. Imports nothing."""
+    package = name.partition(":")[0].partition(".")[0]
+    return ":" in name and package.isidentifier() and bool(package in sys.modules or importlib.util.find_spec(package))
+
+
+def place_in(error: BaseException, plugins: Collection[str]) -> str:
+    """The last file and line of these plugins' modules that an error has passed; empty if there is none."""
+    modules = {name.partition(":")[0] for name in plugins}
+    frames = traceback.walk_tb(error.__traceback__)
+    own = [(frame, line) for frame, line in frames if frame.f_globals.get("__name__") in modules]
+    return f"{os.path.basename(own[-1][0].f_code.co_filename)}, line {own[-1][1]}" if own else ""
+
+
+def described(error: BaseException, plugins: Collection[str]) -> str:
+    """The kind and the message of an error, with its `place_in` these plugins."""
+    place = place_in(error, plugins)
+    return f"{type(error).__name__}: {error}" + (f" (in {place})" if place else "")
 
 
 def path_fields(plugin: type[Any]) -> list[str]:
@@ -190,9 +212,12 @@ def _dotted(name: str, allowed: Collection[str] | None) -> type[Any]:
     try:
         plugin = getattr(importlib.import_module(module_today(module)), attribute)
     except Exception as e:  # the module may be missing or invalid, or raise anything while it is imported
-        reason = e if isinstance(e, ImportError | AttributeError) else f"{type(e).__name__}: {e}"
+        if place_in(e, [name]) or not isinstance(e, ImportError | AttributeError):
+            raise PluginError(f"cannot load {shorten(name)!r}: {described(e, [name])}") from e
         hint = "Python searches the folders in PYTHONPATH; `.` is the current one"
-        raise PluginError(f"cannot load {shorten(name)!r}: {reason}", hint=hint) from e
+        if module == "__main__" or "." in attribute:
+            hint = "only its own program knows a class of a script, a notebook or a function; move it into a module"
+        raise PluginError(f"cannot load {shorten(name)!r}: {e}", hint=hint) from e
     if not (isinstance(plugin, type) and hasattr(plugin, "Params")):
         raise PluginError(f"{shorten(name)!r} is not a plugin: it must be a class with Params")
     return plugin

@@ -222,6 +222,12 @@ class AggregationError(RunFailed):
     code = "merge_failed"
 
 
+class PluginCrashed(RunFailed):
+    """A plugin from outside has a bug. The exception of that bug is the `__cause__`."""
+
+    code = "plugin_crashed"
+
+
 class CannotResume(RunFailed):
     """A stored run needs a behaviour that was deleted, and has no trained version to end with."""
 

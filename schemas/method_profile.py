@@ -86,7 +86,7 @@ class MethodProfile:
 
 def profile_of(method: str) -> MethodProfile:
     """Return the profile of the method with this name; an empty one if it states none, or its file is not here."""
-    if not re.fullmatch(r"([\w.]{1,200}:)?\w{1,200}", method):
+    if not re.fullmatch(r"[\w.]{1,200}:[\w.]{1,200}|\w{1,200}", method):
         return MethodProfile()
     module, _, name = method.rpartition(":")
     if not module:
@@ -105,7 +105,8 @@ def profile_of(method: str) -> MethodProfile:
 def _of_class(loaded: type, file: str, name: str) -> MethodProfile:
     """An edit of the file counts from the reload on, which makes a new class. A notebook has no file."""
     stated = vars(loaded).get("profile")
-    return stated if isinstance(stated, MethodProfile) and not file else _read(file, name)
+    is_in_file = file and loaded.__qualname__ == name
+    return stated if isinstance(stated, MethodProfile) and not is_in_file else _read(file, name)
 
 
 def _loaded(module: str) -> dict[str, Any]:

@@ -43,6 +43,7 @@ from quorate.schemas.errors import (
     BlobMissing,
     ConfigError,
     KeyHolderUnavailable,
+    PluginCrashed,
     StoreError,
     WorkerFault,
 )
@@ -85,11 +86,12 @@ def launch(
     resume: the run to continue, with the experiment if there is one. If that is also the `name`, it may be a new run.
     standby: wait for its lease as long as it takes. verbose: print every version and problem. callback: see `Reporter`.
     observer: makes one more watcher. is_submitted: the run waits for its key holder, from the start and without limit.
-    Raises Interrupted after a signal, and what the callback raises.
+    Raises Interrupted after a signal, what the callback raises, and PluginCrashed once the failed run is saved.
     """
     resolved = Resolved(experiment) if isinstance(experiment, Experiment) else experiment
     environment, interrupts, console = settings.read(), Interrupts(), _console(quiet=quiet)
-    runtime = _connect(environment, interrupts, is_stored=experiment is None)
+    crashes: list[PluginCrashed] = []
+    runtime = _connect(environment, interrupts, crashes, is_stored=experiment is None)
     with ExitStack() as stack:
         choose = partial(_choose, runtime, resolved, name, resume, stack, quiet=quiet, is_submitted=is_submitted)
         experiment, name, reopen = outages.with_retries(choose, environment.patience_s)  # the stores have answered
@@ -108,7 +110,10 @@ def launch(
         observers.append(SiteNotices(name, plan.experiment, runtime).watch)
         watch = _call_each(lambda _: interrupts.check(), display.watch, *exporters, *observers, reporter.watch)
         outcome = execute(plan, runtime, name, watch, reopen=reopen)
-    return outcome.report, run_folder.save(outcome, experiment)
+    folder = run_folder.save(outcome, experiment)
+    if crashes:
+        raise crashes[0]
+    return outcome.report, folder
 
 
 def _console(*, quiet: bool) -> Console:
@@ -116,9 +121,11 @@ def _console(*, quiet: bool) -> Console:
     return Console(stderr=True, quiet=quiet, force_jupyter=False, force_terminal=None if alone else False)
 
 
-def _connect(environment: Settings, interrupts: Interrupts, *, is_stored: bool) -> Runtime:
+def _connect(
+    environment: Settings, interrupts: Interrupts, crashes: list[PluginCrashed], *, is_stored: bool
+) -> Runtime:
     """The stores and the bus. is_stored: the run is in them, so they are waited for."""
-    connected = partial(connect, environment, _local_worker(environment, interrupts), outages.warn_once)
+    connected = partial(connect, environment, _local_worker(environment, interrupts, crashes), outages.warn_once)
     runtime = outages.with_retries(connected, environment.patience_s) if is_stored else connected()
     return replace(runtime, stream=interrupts.guard(runtime.stream))
 
@@ -297,17 +304,23 @@ def _explained(name: str) -> Iterator[None]:
         raise WorkerFault("the orchestrator's machine is out of memory", hint=hint) from None
 
 
-def _local_worker(environment: Settings, interrupts: Interrupts) -> WorkerFactory | None:
-    """The worker in this process, if the bus is `local:`."""
+def _local_worker(environment: Settings, interrupts: Interrupts, crashes: list[PluginCrashed]) -> WorkerFactory | None:
+    """The worker in this process, if the bus is `local:`. crashes: gets the bug that ends the run."""
     if not environment.bus.startswith("local:"):
         return None
     device.try_again()
 
     def make_worker(stream: Stream, state: StateStore) -> Callable[[str], None]:
         worker = Worker(name="here", stream=interrupts.guard(stream), state=state, cache=environment.cache)
+        worker.stops_at_bugs = True
 
         def handle(text: str) -> None:
-            worker.handle(text)
+            try:
+                worker.handle(text)
+            except PluginCrashed as crash:
+                interrupts.check()  # a library may turn a signal into an error
+                crashes.append(crash)
+                raise
             if worker.fault:  # no other worker could do the task
                 raise worker.fault
 

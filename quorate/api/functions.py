@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from quorate.api.comparison import Comparison
 from quorate.api.findings import Findings
 from quorate.api.hints import python_hints
+from quorate.api.plugin_classes import name_of
 from quorate.api.result import Result
 from quorate.api.starting_message import print_starting
 from quorate.infra import logs, settings
@@ -61,7 +62,7 @@ def run(
     that it raises ends the run.
     verbose: whether to print the progress on stderr; 2 prints every version and problem.
     changes: replace values of the experiment, e.g. `seed=1`, `method="fedavg"` or `rounds={"versions": 5}`. A dict
-    changes only the keys that it has, unless it has a `name`.
+    changes only the keys that it has, unless it has a `name`. A plugin's class may stand for its name.
 
     In the folder of `quorate up --public`, an experiment with `sites` uses that coordinator's servers, unless the
     environment names others.
@@ -118,7 +119,7 @@ def load(
     variant: str | None = None,
     owner: str | None = None,
     weights: str | Path | None = None,
-    plugins: Collection[str] = (),
+    plugins: Collection[str | type] = (),
     site: str | Path | None = None,
     version: int | None = None,
     error_rate: float | None = None,
@@ -130,7 +131,7 @@ def load(
 
     variant: one of the several models of a run, such as "visitors". owner: whose model to use, if they differ.
     weights: the file with the weights of the backbone, if it is not where the run had it. plugins: those from outside
-    Quorate (`package.module:Class`) that may be loaded. site: at a site, its site.yaml, if that is not in this folder.
+    Quorate that may be loaded, as classes or names. site: at a site, its site.yaml, if that is not in this folder.
     version: any stored one, also while the run goes on. What is not in `runs/NAME` is copied to `runs/NAME@VERSION`.
     error_rate: in place of the run's `evaluate.error_rate`. best: the best version by validation.
     group, client: other names for `variant` and `owner`.
@@ -144,9 +145,10 @@ def load(
     logs.set_up_library()
     group, client = _either(variant=variant, group=group), _either(owner=owner, client=client)
     path, kept = (None if file is None else Path(file).expanduser() for file in (weights, site))
-    wanted = with_own_model(Wanted(str(run), version, best, client, kept, error_rate, group, path, plugins))
+    allowed = as_yaml_value(plugins)
+    wanted = with_own_model(Wanted(str(run), version, best, client, kept, error_rate, group, path, allowed))
     return Result(
-        _find(wanted).file, group=wanted.group, client=wanted.client, weights=path, plugins=plugins, site=kept,
+        _find(wanted).file, group=wanted.group, client=wanted.client, weights=path, plugins=allowed, site=kept,
         error_rate=error_rate, is_implied=wanted.is_implied,
     )  # fmt: skip
 
@@ -412,7 +414,9 @@ def _path(experiment: Source) -> Path | None:
 
 
 def as_yaml_value(value: Any) -> Any:
-    """A value as YAML would give it: paths are text, arrays and other collections are lists, a result is its file."""
+    """A value as YAML would give it: paths are text, collections are lists, a result is its file, a class its name."""
+    if isinstance(value, type):
+        return name_of(value)
     if isinstance(value, Mapping):
         return {str(key): as_yaml_value(inner) for key, inner in value.items()}
     if hasattr(value, "tolist"):  # arrays and numbers of numpy, pandas and torch

@@ -33,8 +33,8 @@ def train(
     rename: Mapping[str, str] | None = None,
     keep: str | Sequence[str] = (),
     drop: str | Sequence[str] = (),
-    method: str | Mapping[str, Any] | None = None,
-    backbone: str | None = None,
+    method: str | type | Mapping[str, Any] | None = None,
+    backbone: str | type | None = None,
     epsilon: float | None = None,
     public: str | Path | None = None,
     name: str | None = None,
@@ -59,13 +59,12 @@ def train(
     logs.set_up_library()
     from quorate.api.ending import print_ending  # noqa: PLC0415
     from quorate.discovery.reading import as_texts  # noqa: PLC0415
-    from quorate.discovery.show import experiment_dict, given_data, new_experiment  # noqa: PLC0415
+    from quorate.discovery.show import experiment_dict, given_data  # noqa: PLC0415
 
     if isinstance(method, Mapping):
         changes = {**changes, "method": method}
-        method = method.get("name")
     names = _class_names(classes, rename)
-    training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
+    training = _training(method, backbone, epsilon, public)
     of_public = training.read_public()
     answers = {key: list(as_texts(own)) for key, own in (("keep", keep), ("drop", drop)) if own}
     data, central = _copied(owners, test, names, name, answers, is_quiet=not verbose)
@@ -98,8 +97,8 @@ def init(
     match: Literal["path", "name"] | None = None,
     keep: str | Sequence[str] = (),
     drop: str | Sequence[str] = (),
-    method: str | None = None,
-    backbone: str | None = None,
+    method: str | type | None = None,
+    backbone: str | type | None = None,
     epsilon: float | None = None,
     public: str | Path | None = None,
     test: str | Path | None = None,
@@ -116,6 +115,7 @@ def init(
     unknown: what [unknown labels](../data.md#unknown-labels) mean: "absent", or `{"uncertain": "present"}`.
     match, keep, drop: the answers to [its questions](../data.md#when-quorate-asks), such as `drop="status=rejected"`.
     method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
+    Both may also be [your own class](../methods.md#a-new-method), or its name as "module:Class".
     public: a folder of unlabelled images of no owner, for "fedmd", "feddf" and "perada".
     test: a folder or a table with one [central test set](../data.md#one-test-set-for-all) for all owners.
     epsilon: a privacy budget. defaults: has no effect, like that key of a file.
@@ -124,7 +124,7 @@ def init(
     logs.set_up_library()
     from quorate.api.central_test import named_test  # noqa: PLC0415
     from quorate.discovery.reading import Choices  # noqa: PLC0415
-    from quorate.discovery.show import experiment_dict, new_experiment  # noqa: PLC0415
+    from quorate.discovery.show import experiment_dict  # noqa: PLC0415
 
     choices = Choices.checked(
         layout,
@@ -139,12 +139,27 @@ def init(
         keep=keep,
         drop=drop,
     )
-    training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
-    training = replace(training, test=named_test(test))
+    training = replace(_training(method, backbone, epsilon, public), test=named_test(test))
     proposal = _propose(images, html, choices, training, fields=fields, verbose=verbose)
     for note in about_defaults(defaults):
         print_note(note)
     return experiment_dict.as_dict(proposal)
+
+
+def _training(method: Any, backbone: Any, epsilon: float | None, public: str | Path | None) -> "Training":
+    """Raises ConfigError."""
+    from quorate.discovery.show.new_experiment import Training  # noqa: PLC0415
+
+    choice = as_yaml_value(method if isinstance(method, Mapping) else {"name": method})
+    names = {"method": choice.get("name"), "backbone": as_yaml_value(backbone)}
+    for key, name in names.items():
+        if not isinstance(name, str | None):
+            hint = "for parameters, pass {'name': Class, 'params': {...}} as `method`, or as `backbone` in `model`"
+            raise ConfigError(f"{key} must be a name or a class, not {type(name).__name__}", hint=hint)
+    if not isinstance(params := choice.get("params") or {}, dict):
+        raise ConfigError(f"the params of a method must be a dict, not {type(params).__name__}")
+    folder = Path(os.path.expanduser(public)) if public else None
+    return Training(names["method"], names["backbone"], epsilon, folder, params=params)
 
 
 def _class_names(classes: Any, rename: Any) -> "ClassNames":

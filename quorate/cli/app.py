@@ -9,6 +9,7 @@ import io
 import os
 import signal
 import sys
+import traceback
 
 import click
 
@@ -18,7 +19,7 @@ from quorate.infra.terminal.formatting import print_error
 from quorate.infra.terminal.host_commands import HostCommands, spell_help, spelled, use_host
 from quorate.infra.terminal.pipes import outliving_reader
 from quorate.schemas.advice import Command, Flag, advise
-from quorate.schemas.errors import Conflicts, QuorateError
+from quorate.schemas.errors import Conflicts, PluginCrashed, QuorateError
 
 COMMANDS = {
     "demo": "Run the demo, which needs no files and no download.",
@@ -149,6 +150,8 @@ def program(command: click.Command) -> None:
             print_error(conflict, name)
         sys.exit(e.exit_code)
     except QuorateError as e:
+        if isinstance(e, PluginCrashed):
+            traceback.print_exception(e.__cause__)
         others = len(getattr(e, "others", ()))
         more = advise("; and {} more like it: `{}` lists them", others, Command("check", "FILE"))
         print_error(str(e) + more if others else e, name)

@@ -80,11 +80,12 @@ class ClientTask(TaskInputs):
     """What a worker does for the clients of a task: first `encode`, then `train` or `evaluate`.
 
     on_scores: gets the results of an evaluation before the owners fit their own models, which can take long.
-    gate: that of a site.
+    gate: that of a site. on_error: gets the error of a client, and may raise it to end the task.
     """
 
     on_scores: Callable[[Sequence[ClientResult]], None] = lambda _: None
     gate: Gate | None = None
+    on_error: Callable[[Exception], None] = lambda _: None
 
     def train(self) -> Iterator[ClientResult]:
         """The results of all clients, in order. Raises store errors, and any error if the task has a single client.
@@ -208,6 +209,7 @@ class ClientTask(TaskInputs):
         late = is_timeout(error) or time.monotonic() > self.blobs.deadline
         if len(self.task.clients) == 1 or late or failure_code(error, self.resources.site) != "client":
             raise error
+        self.on_error(error)
         log.warning("client failed", who=slot.client, error=redact_urls(f"{type(error).__name__}: {error}"))
         failed = public_message(error, self.resources.site)
         return ClientResult(client=slot.client, failed=failed, unreadable=isinstance(error, DataError))

@@ -14,7 +14,7 @@ from typing import Literal
 
 from quorate.compute import device
 from quorate.compute.gpu_errors import first_line, gpu_failure, is_gpu_error
-from quorate.infra import memory
+from quorate.infra import memory, plugins
 from quorate.schemas.causes import Cause, WorkerCause
 from quorate.schemas.disclosure import ENCODED
 from quorate.schemas.disk_faults import DiskFault, fault_in
@@ -25,6 +25,7 @@ from quorate.schemas.errors import (
     DataError,
     GrantRefused,
     KeyExpired,
+    PluginCrashed,
     PluginError,
     QuorateError,
     Refused,
@@ -33,6 +34,7 @@ from quorate.schemas.errors import (
     WeightsUnavailable,
     WorkerFault,
 )
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Task, TaskFailure, TaskReference, overdue
 from quorate.workers.execution.site import Site
 
@@ -66,6 +68,24 @@ def _cause(error: Exception, site: Site | None) -> WorkerCause:
 def _disk_fault(error: Exception) -> DiskFault | None:
     """That of this machine. The object store has its own disk."""
     return None if isinstance(error, BlobError | Refused) else fault_in(error)
+
+
+def plugin_crash(error: Exception, experiment: Experiment) -> PluginCrashed | None:
+    """The error as a bug of a plugin from outside; None if it was raised on purpose, or if the machine is to blame.
+
+    A method is suspect even if the error has not passed its code, because Quorate trains the module that it builds.
+    """
+    if isinstance(error, QuorateError) or failure_code(error) != "client":
+        return None
+    choices = (experiment.model.backbone, experiment.codec, *experiment.transforms, experiment.data, experiment.public)
+    outside = [choice.name for choice in (experiment.method, *choices) if choice and ":" in choice.name]
+    suspects = [name for name in outside if plugins.place_in(error, [name])]
+    if not suspects and experiment.method.name not in outside:
+        return None
+    suspect = (suspects or outside)[0]
+    crash = PluginCrashed(redact_urls(f"the plugin {suspect} has failed: {plugins.described(error, [suspect])}"))
+    crash.__cause__ = error
+    return crash
 
 
 def is_refusal(error: Exception) -> bool:

@@ -43,9 +43,11 @@ from quorate.schemas.errors import (
     ConnectionTooSlow,
     DataError,
     LedgerError,
+    PluginCrashed,
     StoreError,
     WorkerFault,
 )
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import (
     STARTING,
     Address,
@@ -67,7 +69,7 @@ from quorate.workers.execution.blob_client import BlobClient, FutureUpload
 from quorate.workers.execution.cache_filler import CacheFiller, encode_before_joining, slow_needs, within_deadline
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.description import describe, with_trial_seeds
-from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure
+from quorate.workers.execution.failures import machine_fault, plugin_crash, redact_urls, task_failure
 from quorate.workers.execution.freed_memory import returning_freed_memory
 from quorate.workers.execution.gpu_watch import GpuWatch
 from quorate.workers.execution.head_start import HeadStart
@@ -126,7 +128,8 @@ class Worker:
     on_hung_gpu: Callable[[str], None] | None = None  # as `give_up` in GpuWatch; None if no GPU is watched
     head_start: HeadStart | None = None  # from a site's description until its next task
     _ready_for = ""  # the last run for which this site has said that it is ready
-    _needs_gpu = False  # the experiment of the last task has `device: cuda`
+    stops_at_bugs = False  # a bug in a plugin raises PluginCrashed, where it would only fail a client or a task
+    _experiment: Experiment | None = None  # of the last task
 
     def __init__(
         self, *, name: str, stream: StreamWriter, state: StateStore, cache: Path, site: Site | None = None,
@@ -252,8 +255,9 @@ class Worker:
             with self._encoding_in_time(task):
                 output = self._describe(task) if task.kind == "describe" else self._execute(task)
         except Exception as e:  # whatever a plugin or a library raises fails this task, not the worker
-            if self.files and type(e) in (BlobError, StoreError):
+            if self.files and type(e) in (BlobError, StoreError, PluginCrashed):
                 raise
+            self._stop_if_bug(e)
             self._withdrawal.check()  # a run that has ended deletes the inputs of its tasks
             return "failure", to_loop(self._allowed(self._failure(message, e)))
         activity.check()
@@ -269,6 +273,10 @@ class Worker:
         if task.kind == "describe":
             self._begin_head_start(task)
         return "manifest", body
+
+    def _stop_if_bug(self, error: Exception) -> None:
+        if self.stops_at_bugs and self._experiment and (crash := plugin_crash(error, self._experiment)):
+            raise crash
 
     def _begin_head_start(self, task: Task) -> None:
         """A site that joins later has encoded before its description."""
@@ -312,7 +320,8 @@ class Worker:
                 "if the run has finished, ask the coordinator for `{}`", Command("submit", Flag("resume", task.run))
             )
             log.warning("the URL of a model has expired", hint=hint)
-        if self.fault and self.may_leave_gpu and not self._needs_gpu and device.give_up(cause):
+        needs_gpu = self._experiment and self._experiment.device == "cuda"
+        if self.fault and self.may_leave_gpu and not needs_gpu and device.give_up(cause):
             self.unload_backbones()
             self.fault = None
         return failure
@@ -365,6 +374,7 @@ class Worker:
         clients = ClientTask(
             task, setting.to(chosen), method, on_device(model, chosen), self._resources, self._private, self._blobs,
             on_scores=partial(self._deliver, task) if is_whole else lambda _: None, gate=self._gate,
+            on_error=self._stop_if_bug,
         )  # fmt: skip
         encodes = clients.encode()
         with returning_freed_memory(clients.most_copied()):
@@ -385,7 +395,7 @@ class Worker:
     def _prepare(self, task: Task) -> tuple[Setting, Method]:
         """The setting and the method of a task."""
         with self._needed_here(task):
-            self._needs_gpu = self._resources.read_setting(task.setting).experiment.device == "cuda"
+            self._experiment = self._resources.read_setting(task.setting).experiment
             setting = self._resources.setting(task.setting)
             method = load_method(setting.experiment, self._resources.allowed)
             if task.clients:
@@ -416,7 +426,7 @@ class Worker:
         """Upload which clients, classes and domains there are here, and with how many images."""
         setting = self._resources.read_setting(task.setting)
         experiment = setting.experiment
-        self._needs_gpu = experiment.device == "cuda"
+        self._experiment = experiment
         is_bundled = ":" not in experiment.method.name  # a site that does not consent to it says so before the rounds
         method = load_method(experiment, self._resources.allowed) if self.site and is_bundled else None
         activity.report("listing files")

@@ -5,7 +5,7 @@ import os
 import re
 import textwrap
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, get_args
@@ -32,7 +32,7 @@ from quorate.discovery.show.public_folder import public_lines, public_text, with
 from quorate.infra import settings
 from quorate.infra.disk.file_status import is_dir
 from quorate.infra.formats.yaml_files import Document
-from quorate.infra.plugins import load
+from quorate.infra.plugins import is_outside, load
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.models._recommended import pinned
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM, TEST_SHARE, Setup, Size, best_settings
@@ -86,7 +86,7 @@ CLASSES_COMMENT = re.compile(r"(?m)^  # (captions\r?\n|[\d,]+ class(es)?: .*\n( 
 class Training:
     """What the user has named. Raises ConfigError if `init` cannot write it.
 
-    public: a folder of public images. test: the central test set.
+    public: a folder of public images. test: the central test set. params: of the method; no file gets them.
     """
 
     method: str | None = None
@@ -94,14 +94,16 @@ class Training:
     epsilon: float | None = None
     public: Path | None = None
     test: CentralSource | None = None
+    params: dict[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         if self.epsilon is not None and not (isinstance(self.epsilon, int | float) and 0.01 <= self.epsilon <= 10_000):
             raise ConfigError("epsilon must be a number from 0.01 to 10,000", hint="1 is strong, and 8 is moderate")
-        if self.backbone and not (self.backbone in BUNDLED or _tag(self.backbone) or _is_on_hub(self.backbone)):
+        if self.backbone and not (_is_plugin(self.backbone) or _tag(self.backbone) or _is_on_hub(self.backbone)):
             hint = "write OWNER/NAME on the Hugging Face hub, MODEL:TAG of open_clip, or small for icons"
             raise ConfigError(f"the backbone {shorten(self.backbone)!r} is unknown", hint=hint)
-        needs_public = self.method and load("quorate.learning.methods", Choice(name=self.method)).traits.needs_public
+        method = self.method and load("quorate.learning.methods", Choice(name=self.method, params=self.params))
+        needs_public = method and method.traits.needs_public
         if self.public and not needs_public:
             subject = f"method {self.method}" if self.method else "the default method"
             hint = advise("use {}, feddf or perada; or leave out {}", Flag("method", "fedmd"), Flag("public"))
@@ -215,7 +217,7 @@ def experiment_for(
     backbone, reason = (
         (training.backbone, _origin(training.backbone)) if training.backbone else fitting_backbone(owners)
     )
-    fit, why = choose_fit(found.paths, _choice(backbone))
+    fit, why = (None, "") if is_outside(backbone) else choose_fit(found.paths, _choice(backbone))
     private = PrivateRun.of_owners(training.epsilon, owners) if training.epsilon else None
     text = TEXT.format(
         name=json.dumps(name),
@@ -240,7 +242,7 @@ def experiment_for(
             *private.warnings(drawn, cache, has_masks=has_masks),
         )
     if training.method or (private and found.objective == "captions"):
-        _check(text, data, owners.classes)
+        _check(text, data, owners.classes, training.params)
     chosen = f"backbone {backbone}: {reason}" + (f"\nfit {fit}: {why}" if fit else "")
     return Proposal(text, owners, chosen, privacy=notes, of_test=test.lines if test else ())
 
@@ -280,9 +282,15 @@ def run_name(folder: Path) -> str:
 def _origin(backbone: str) -> str:
     if backbone in BUNDLED:
         return f"bundled, and only for {BUNDLED[backbone]}; for other images write {PHOTOS}"
+    if is_outside(backbone):
+        return "your own plugin"
     if tag := _tag(backbone):
         return "the first run downloads open_clip's {}:{}".format(*tag)
     return DOWNLOAD if _is_siglip(backbone) else "the first run downloads it, if it is a CLIP or SigLIP of transformers"
+
+
+def _is_plugin(backbone: str) -> bool:
+    return backbone in BUNDLED or is_outside(backbone)
 
 
 def _is_siglip(backbone: str) -> bool:
@@ -295,18 +303,19 @@ def _is_on_hub(backbone: str) -> bool:
 
 def _tag(backbone: str) -> tuple[str, str] | None:
     """Its model and tag, if it is one of open_clip's. Raises ConfigError."""
-    if backbone in BUNDLED or _is_siglip(backbone) or (_is_on_hub(backbone) and pinned(backbone) != backbone):
+    if _is_plugin(backbone) or _is_siglip(backbone) or (_is_on_hub(backbone) and pinned(backbone) != backbone):
         return None  # the last is on this machine already, in the format of transformers
     from quorate.models._open_clip_names import model_and_tag  # noqa: PLC0415  it loads torch
 
     return model_and_tag(backbone)
 
 
-def _check(text: str, data: Data, classes: tuple[str, ...]) -> None:
+def _check(text: str, data: Data, classes: tuple[str, ...], params: dict[str, Any]) -> None:
     """Raise the ConfigError that `quorate check` would report for the method. Loads torch, but no published weights."""
     from quorate.orchestrator.experiment import loader, preflight  # noqa: PLC0415
 
     values = yaml.safe_load(text) | {"data": data.model_dump(mode="json")}  # with absolute paths
+    values["method"] = {"name": values["method"], "params": params}
     plan = loader.plan(loader.parse_experiment(Document(values, "the new file"), Path()))
     is_bundled = plan.experiment.model.backbone.name in BUNDLED
     if is_bundled and (refused := preflight.judge_classes(plan, classes, settings.read()).refused):
