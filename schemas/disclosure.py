@@ -292,6 +292,13 @@ DISCLOSURES = (
         with_captions="the names of the site and its owners, and the numbers of images and of unreadable files",
     ),
     Disclosure(
+        "how many images a model chose for labelling, and how many were drawn at random",
+        {"Split": "chosen drawn earlier"},
+        kind=Kind.NAMES,
+        when="with a table of `quorate label`",
+        with_captions="",
+    ),
+    Disclosure(
         "which labels each owner records",
         {"Description": "recorded"},
         kind=Kind.NAMES,

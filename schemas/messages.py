@@ -333,6 +333,7 @@ class Split(Frozen):
 
     cross_validated: the training images that are in folds. They take the place of test images if there are none.
     unscored: those of them that may only train.
+    chosen, drawn, earlier: in a table of `quorate label`, those that a model chose, the random ones, and the others.
     uncounted: the site keeps all these numbers to itself. They are then 0 here, and missing in JSON.
     """
 
@@ -341,6 +342,9 @@ class Split(Frozen):
     test: Count = 0
     cross_validated: Count = Field(default=0, exclude_if=operator.not_)
     unscored: Count = Field(default=0, exclude_if=operator.not_)
+    chosen: Count = Field(default=0, exclude_if=operator.not_)
+    drawn: Count = Field(default=0, exclude_if=operator.not_)
+    earlier: Count = Field(default=0, exclude_if=operator.not_)
     uncounted: bool = Field(default=False, exclude_if=operator.not_)
 
     @model_serializer(mode="wrap")

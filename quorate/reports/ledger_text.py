@@ -125,16 +125,22 @@ def heading(record: SentRecord) -> str:
     return f"{record.time.astimezone():%Y-%m-%d %H:%M:%S}  {task:<14} {record.protection or '':<5} {sent}"
 
 
+def _counts(parts: dict[str, int]) -> Iterator[str]:
+    yield f"{parts['train']} training, {parts['val']} validation and {parts['test']} test images"
+    if in_folds := parts.get("cross_validated"):
+        yield f"{in_folds} of the training images are in folds"
+    if unscored := parts.get("unscored"):
+        yield f"{unscored} of those only train"
+    if parts.keys() & {"chosen", "drawn"}:
+        yield f"a model chose {parts.get('chosen', 0)} of the images, and {parts.get('drawn', 0)} were drawn at random"
+
+
 def details(record: SentRecord) -> Iterator[str]:
     """The names, counts and scores in a line, or its message."""
     content = record.content
     if record.what == "description":
         for owner, parts in (content.get("clients", {}) | content.get("held_out", {})).items():
-            yield f"{owner}: {parts['train']} training, {parts['val']} validation and {parts['test']} test images"
-            if in_folds := parts.get("cross_validated"):
-                yield f"{owner}: {in_folds} of the training images are in folds"
-            if unscored := parts.get("unscored"):
-                yield f"{owner}: {unscored} of those only train"
+            yield from (f"{owner}: {line}" for line in _counts(parts))
         yield f"classes: {', '.join(content['classes']) or 'none'}"
         if domains := sorted({name for names in content.get("domains", {}).values() for name in names}):
             yield f"domains: {', '.join(domains)}"

@@ -1,6 +1,7 @@
 """Keeps what an evaluation task brings to a site: the model, with the site's own scores and personal models."""
 
 import time
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
@@ -10,6 +11,7 @@ import structlog
 from quorate import __version__
 from quorate.compute.device import CPU
 from quorate.compute.tensors import Tensors, pack, prefixed
+from quorate.data.selection import ACTIVE, RANDOM, TEST
 from quorate.data.splitting.owners import Owner, read_images
 from quorate.data.splitting.split_gaps import site_test
 from quorate.infra.disk.file_status import exists
@@ -147,12 +149,16 @@ def _has_model(task: Task, resources: Resources, site: Site) -> bool:
 def split_of(owner: Owner) -> Split:
     """The numbers of an owner's images."""
     parts = owner.parts
+    selected = Counter(owner.images.selection)
     return Split(
         train=len(parts.train),
         val=len(parts.val),
         test=len(parts.test),
         cross_validated=sum(map(len, parts.whole_folds)),
         unscored=sum(map(len, parts.beside_folds)),
+        chosen=selected[ACTIVE],
+        drawn=selected[RANDOM] + selected[TEST],
+        earlier=selected[""],
     )
 
 

@@ -14,7 +14,7 @@ from quorate.data.reading.field_values import FieldValues
 from quorate.data.reading.fields import MAIN, Column, columns_in
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.tables import TableFile, TableRow, plain
-from quorate.data.selection import ACTIVE, GROUP_COLUMN, RANDOM, SELECTION_COLUMN
+from quorate.data.selection import ACTIVE, GROUP_COLUMN, RANDOM, SELECTION_COLUMN, TEST, WORDS, what_tests
 from quorate.infra.terminal.formatting import counted
 
 MOST_SLIPS = 0.1
@@ -23,13 +23,13 @@ MOST_SLIPS = 0.1
 CAN_TEST = "can test"
 """The kind of the note that counts the images."""
 
-_KNOWN_WORDS = f"write {RANDOM} or {ACTIVE}, or nothing for an earlier label"
+_KNOWN_WORDS = f"write {RANDOM}, {TEST} or {ACTIVE}, or nothing for an earlier label"
 
 
 def says_how_chosen(cells: Iterable[str]) -> bool:
     """Whether these are the cells of the column that `quorate label` writes."""
     counts = Counter(filter(None, map(_word, cells)))
-    slips = counts.total() - counts[RANDOM] - counts[ACTIVE]
+    slips = counts.total() - sum(counts[word] for word in WORDS)
     if slips:
         return bool(counts[RANDOM] and counts[ACTIVE]) and slips <= max(1, MOST_SLIPS * counts.total())
     return bool(counts)
@@ -53,9 +53,9 @@ class SelectionColumn:
     def of(self, path: str) -> str:
         """How an image came to be labelled. In doubt it may only train."""
         words = {_word(row.cell(SELECTION_COLUMN)) for row in self.rows.get(path, ()) if row.table in self.files}
-        if words - {"", RANDOM}:
+        if words - {"", RANDOM, TEST}:
             return ACTIVE
-        return RANDOM if RANDOM in words else ""
+        return next((word for word in (TEST, RANDOM) if word in words), "")
 
     def with_patients(self, recipe: Recipe) -> Recipe:
         """The recipe with the table's patients, unless it has groups already. It may be older than that column."""
@@ -92,15 +92,17 @@ def can_test_note(images: Images) -> Finding:
     """The line that says how many of the images can test."""
     count = int(images.may_test.sum())
     text = f"{count:,} of the {counted(len(images), 'labelled image')} can test"
+    if count and not images.parts:
+        text += f" ({what_tests(images.selection)})"
     if count < len(images):
         text += f"; a model chose the other {len(images) - count:,} (column {SELECTION_COLUMN}), so they only train"
     return note(CAN_TEST, text)
 
 
 def new_label_notes(images: Images) -> Iterator[Finding]:
-    """The line that says what a given split does with new labels. Not even the random ones enlarge its test."""
+    """The line that says what a given split does with new labels. Only those of `--test` enlarge its test."""
     rows = zip(images.selection, images.parts, strict=False)
-    if count := sum(bool(selection) and part != "test" for selection, part in rows):
+    if count := sum(selection in (RANDOM, ACTIVE) and part != "test" for selection, part in rows):
         text = f"the given split decides the test, which leaves out {counted(count, 'new label')}"
         exception = "a random one joins it only if a test image has the same patient or is a near copy"
         yield note("new labels", f"{text}; {exception}")
@@ -124,7 +126,7 @@ def _cells(file: TableFile) -> Iterator[str]:
 
 
 def _is_odd(row: TableRow) -> bool:
-    return _word(row.cell(SELECTION_COLUMN)) not in ("", RANDOM, ACTIVE)
+    return _word(row.cell(SELECTION_COLUMN)) not in ("", *WORDS)
 
 
 def _word(cell: str) -> str:

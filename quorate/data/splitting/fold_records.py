@@ -7,6 +7,7 @@ from dataclasses import replace
 import numpy as np
 
 from quorate.data.images import Images
+from quorate.data.selection import TEST
 from quorate.data.splitting.group_split import Sizes, deal
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.splitting.split_records import LEARNED_FROM, _all_images, _Image, _images_of, _units, _Uses, key_set
@@ -23,16 +24,17 @@ SCORED = " scored "
 
 
 def with_more_training(record: SplitRecord, images: Images, owners: Owners, *, keeps_val: bool) -> SplitRecord:
-    """The record in which the clients train on all images, except a test split that the data give.
+    """The record in which the clients train on all images, except a test part that is given or drawn.
 
     owners: as the record has them. keeps_val: the validation images stay too. A held-out image is no longer tested on
     if a client now learns from its group or its copy.
     """
     known, listed = _Uses(record), _all_images(images, owners)
     units = _units(listed)
+    has_drawn = TEST in images.selection
 
     def trains(image: _Image) -> bool:
-        stays = {"train": False, "val": keeps_val, "test": image.is_given, "free": True}
+        stays = {"train": False, "val": keeps_val, "test": image.is_given or has_drawn, "free": True}
         return not stays[image.use]
 
     trained = {units[image.content] for image in listed if trains(image)}

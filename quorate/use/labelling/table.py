@@ -11,7 +11,7 @@ from typing import NamedTuple, Self
 from quorate.data.reading.cells import NO_LABEL
 from quorate.data.reading.stored_hashes import HASH_COLUMN, REVISION_COLUMN, SIZE_COLUMN
 from quorate.data.reading.tables import is_group_name, plain
-from quorate.data.selection import ACTIVE, RANDOM, SELECTION_COLUMN
+from quorate.data.selection import SELECTION_COLUMN, WORDS
 from quorate.discovery.propose.columns import PERSON, ROLE_NAMES, Columns
 from quorate.discovery.propose.sheets import read_sheet
 from quorate.infra.formats.safe_csv import BYTE_ORDER_MARK, kept_as_text, without_marks
@@ -223,8 +223,8 @@ class LabelTable:
         """The selection and the hash."""
         selection = self._cell(cells, SELECTION_COLUMN).lower()
         sha256 = self._cell(cells, HASH_COLUMN).lower()
-        if selection not in ("", RANDOM, ACTIVE):
-            column, cell, right = SELECTION_COLUMN, selection, f"{RANDOM}, {ACTIVE}"
+        if selection not in ("", *WORDS):
+            column, cell, right = SELECTION_COLUMN, selection, ", ".join(WORDS)
         elif not _HASH.fullmatch(sha256):
             column, cell, right = HASH_COLUMN, sha256, "the hash of the file"
         else:
