@@ -12,6 +12,8 @@ from quorate.schemas.base import Frozen, Label, Name
 Use = Literal["train", "val", "test", "free"]
 """The part of an image. `free`: it is held out or belongs to no client, so a later run may put it into any part."""
 
+Scored = Literal["val", "test"]
+
 FOLDS = 5
 """Of cross-validation (see `learning.linear.folds`)."""
 
@@ -37,6 +39,7 @@ class SplitRecord(Frozen):
     had_folds: this run or an earlier one has cross-validated, so far more than 60 % of the images are for training.
     folds: if the run cross-validates, the hashes of the contents, names and groups of the training images in each fold.
     labels: by class, the hashes of its images' contents. A stored record may lack them.
+    seen: the hashes of the contents and names of the images that these parts leave out (see `seen_images`).
     """
 
     keys: dict[Use, Keys] = Field(repr=False)
@@ -45,6 +48,7 @@ class SplitRecord(Frozen):
     had_folds: bool = Field(default=False, exclude_if=lambda had_folds: not had_folds)
     folds: tuple[Keys, ...] = Field(default=(), repr=False, exclude_if=lambda folds: not folds)
     labels: dict[str, Keys] = Field(default={}, repr=False, exclude_if=lambda labels: not labels)
+    seen: dict[Scored, Keys] = Field(default={}, repr=False, exclude_if=lambda seen: not seen)
 
     def without_labels(self) -> "SplitRecord":
         """Only the split."""
@@ -56,6 +60,7 @@ class EarlierRun(Frozen):
 
     has_folds: both runs cross-validate. classes: those of its model, in a simulation whose record lacks them.
     images_in_folds: how many it has cross-validated on, in a simulation without its record.
+    new_sites: those of the present run that are known to have trained neither in it nor in any of its ancestors.
     """
 
     run: Name
@@ -64,6 +69,7 @@ class EarlierRun(Frozen):
     has_folds: bool = Field(default=False, exclude_if=lambda has_folds: not has_folds)
     classes: tuple[str, ...] = Field(default=(), exclude_if=lambda classes: not classes)
     images_in_folds: int = Field(default=0, ge=0, le=2**53, exclude_if=lambda count: not count)
+    new_sites: tuple[Name, ...] = Field(default=(), exclude_if=lambda sites: not sites)
 
 
 def shared_tests_warning(images: int) -> str:
@@ -80,7 +86,8 @@ class SplitChanges(Frozen):
 
     new: images that no earlier run had. not_tested: images that the data set aside for testing, but that a model
     learns or has learned from. is_complete: as in SplitRecord.
-    copied, grouped: test images with a copy, or with an image of their group, in training. Only the pool tells them.
+    copied, grouped: test images with a copy, or with an image of their group, in training. Only privacy per image or
+    group leaves such images in the test, and only the pool tells them.
     shared: test images that the data give to several owners. Only the pool tells them too.
     relabelled: the classes that were renamed, merged or split; None if that is unknown or withheld.
     """

@@ -11,7 +11,6 @@ from pathlib import Path
 from rich.console import Console
 
 from quorate.data.encoding.features import Features
-from quorate.data.image_copies import with_copies
 from quorate.data.image_list_cache import ImageListCache
 from quorate.data.images import UNREADABLE_HINT, Images
 from quorate.data.public_images import public_warnings, read_public, require_enough
@@ -239,9 +238,11 @@ def read_data(experiment: Experiment, environment: Settings) -> tuple[Images, Ow
         sites = ", ".join(experiment.sites or ())
         raise ConfigError(f"the data are at {sites} and can only be checked there", hint=Command("check", "site.yaml"))
     images = data_owners.read_images(as_read(experiment.data, experiment), environment.cache)
-    images = ignoring_copies(images) if "split" in experiment.legacy else with_copies(images, environment.cache)
     splitter = Splitter.of(experiment, experiment.data)
-    owners = splitter.owners(images, splitter.decide(images)[0] if splitter.cross_validates else None)
+    images = (
+        ignoring_copies(images) if "split" in experiment.legacy else splitter.with_copies(images, environment.cache)
+    )
+    owners = splitter.first_owners(images)
     owners.check_objective(experiment.objective)
     check_units(experiment, owners)
     return images, owners

@@ -23,12 +23,14 @@ from quorate.learning.linear.folds import left_out_name, next_fold
 from quorate.learning.linear.model_tensors import ModelTensors, needs_statistics
 from quorate.learning.method import INNER, Method, State
 from quorate.orchestrator.experiment.earlier_images import with_recognised
-from quorate.orchestrator.storage import run_folder, snapshots
+from quorate.orchestrator.storage import _lineage, run_folder, snapshots
 from quorate.orchestrator.storage.model_lookup import Wanted, find_model
 from quorate.orchestrator.storage.whole_models import with_fold_models
+from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.advice import Wording, for_caller
 from quorate.schemas.delivery import for_predicting
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.events import Ancestor
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, VISITORS, Description
 from quorate.schemas.method_profile import profile_of
@@ -112,8 +114,19 @@ def earlier_run(experiment: Experiment, blobs: BlobStore | None = None) -> Earli
     has_folds = experiment.use_all_labels and _has_folds(with_fold_models(adapter, blobs), experiment)
     in_folds = 0 if experiment.sites or split else facts.images_in_folds
     return EarlierRun(
-        run=facts.run, seed=facts.seed, split=split, has_folds=has_folds, classes=classes, images_in_folds=in_folds
-    )
+        run=facts.run, seed=facts.seed, split=split, has_folds=has_folds, classes=classes, images_in_folds=in_folds,
+        new_sites=_new_sites(experiment.sites, experiment.start_from, facts) if experiment.sites else (),
+    )  # fmt: skip
+
+
+def _new_sites(sites: Sequence[str], path: str | Path, facts: AdapterFacts) -> tuple[str, ...]:
+    """The sites that have trained in no run that the model descends from.
+
+    A run with none of these sites tells nothing: it may have been a simulation on their images.
+    """
+    ancestors = map(Ancestor.model_validate, _lineage.recorded(str(path), facts))
+    trained = [set(filter(ancestor.has_owner, sites)) for ancestor in ancestors]
+    return tuple(sorted(set(sites).difference(*trained))) if all(trained) else ()
 
 
 def split_of(adapter: Adapter, file: Path) -> SplitRecord | None:
@@ -212,8 +225,10 @@ def _models(
     return models
 
 
-def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Iterator[str]:
-    """What the user should know about the test images of a run."""
+def split_warnings(
+    changes: SplitChanges | None, site: str | None = None, *, only_scores: bool = False
+) -> Iterator[str]:
+    """What the user should know about the test images of a run. only_scores: it is meant to leave out seen images."""
     if changes is None:
         return
     where = f" at {site}" if site else ""
@@ -228,7 +243,7 @@ def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Ite
             f"start_from: the data have changed (new images: {changes.new:,}); earlier images keep "
             "their parts unless both name and content are new; the earlier run's accuracy is of other test images"
         )
-    if changes.not_tested:
+    if changes.not_tested and not only_scores:
         yield (
             f"the test{where} leaves out {changes.not_tested:,} of the images, "
             "because the model learns or has learned from the same images or groups"

@@ -2,17 +2,16 @@
 
 from collections.abc import Iterator
 
-from quorate.infra.terminal.formatting import listed, percent
+from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.outcome._contradictions import contradictions
 from quorate.orchestrator.outcome._sentences import MOST_NAMED, Detail
-from quorate.schemas.advice import Command, advise
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.measure import Measure
-from quorate.schemas.scores import _trust
-from quorate.schemas.scores._trust import Contradiction, CopyCounts, NearCopies, Trust
+from quorate.schemas.from_events.near_copies import near_copies_at
+from quorate.schemas.scores._trust import Contradiction, NearCopies, Trust
 
 MOST_CONTRADICTIONS = 3
-MOST_IMAGES = 2**53
 
 NEAR_COPIES = (
     "A near copy is a training image that is much closer to a test image than independent images are to each other, "
@@ -25,8 +24,22 @@ _COMPARE = advise(
 
 def trust_at(evaluations: Evaluations, version: int) -> Trust | None:
     """The findings at a version; None if nothing was found and nobody has searched for near copies."""
-    trust = Trust(near_copies=_near_copies(evaluations, version), contradictions=contradictions(evaluations, version))
-    return trust if trust.near_copies or trust.contradictions else None
+    trust = Trust(
+        near_copies=near_copies_at(evaluations, version),
+        contradictions=contradictions(evaluations, version),
+        left_out=sum(test.left_out for test in evaluations.tests.values()),
+    )
+    return trust if trust != Trust() else None
+
+
+def why_no_score(trust: Trust) -> str:
+    """The reason and the cure, for a run with too many near copies."""
+    assert trust.near_copies is not None, "it has too many"
+    counts = f"{trust.near_copies.found:,} of {trust.near_copies.searched:,} test images have a near copy in training"
+    return advise(
+        "{}; name the video, patient or original of each image with {} of {}, and train again",
+        counts, Flag("role", {"group": "FIELD"}), Command("init"),
+    )  # fmt: skip
 
 
 def sentences(trust: Trust, measure: Measure = "accuracy") -> Iterator[str]:
@@ -37,32 +50,15 @@ def sentences(trust: Trust, measure: Measure = "accuracy") -> Iterator[str]:
         yield f"report.json has {more:,} more of these contradictions"
     if trust.contradictions:
         yield Detail(_COMPARE)
-    if trust.near_copies and trust.near_copies.is_inflated:
-        yield from _of_near_copies(trust.near_copies, measure)
+    if trust.near_copies and trust.has_too_many_near_copies:
+        yield advise("the run states no {}: {}", measure, why_no_score(trust))
+        yield from _where(trust.near_copies)
 
 
-def _near_copies(evaluations: Evaluations, version: int) -> NearCopies | None:
-    """The counts hold for all versions, and the accuracy only for the one that was scored."""
-    owners: dict[str, CopyCounts] = {}
-    for at in sorted(evaluations.facts, key=lambda at: (at == version, at)):
-        for owner, facts in evaluations.facts[at].items():
-            searched, found = facts.get(_trust.SEARCHED, 0), facts.get(_trust.FOUND, 0)
-            accuracy = facts.get(_trust.ACCURACY_OF_OTHERS) if at == version else None
-            if 0 <= found <= searched and 1 <= searched <= MOST_IMAGES and 0 <= (accuracy or 0) <= 1:
-                owners[owner] = CopyCounts(searched=int(searched), found=int(found), accuracy_of_others=accuracy)
-    return NearCopies.of(owners) if owners else None
-
-
-def _of_near_copies(copies: NearCopies, measure: Measure) -> Iterator[str]:
-    counts = f"{copies.found:,} of {copies.searched:,} test images have a near copy in training"
-    yield f"the {measure} is probably too high: {counts}"
+def _where(copies: NearCopies) -> Iterator[str]:
     if 0 < sum(c.searched for c in copies.owners.values()) < copies.searched:
         named = [f"{name} ({c.found:,} of {c.searched:,})" for name, c in copies.owners.items()]
         yield Detail(f"near copies are most common at {listed(named, MOST_NAMED)}")
-    others = copies.searched - copies.found
-    if measure == "accuracy" and copies.accuracy_of_others is not None and others >= 30:  # fewer say next to nothing
-        yield Detail(f"on the other {others:,} test images, the joint model has {percent(copies.accuracy_of_others)}")
-    yield Detail("give the images of one video, patient or original a group, and run again")
 
 
 def _of_contradiction(found: Contradiction) -> Iterator[str]:

@@ -21,7 +21,10 @@ CAUSES: dict[Cause, tuple[str, str]] = {
         "the model of start_from has learned from every image or from its group",
         "leave out start_from, or add images of new patients or groups",
     ),
-    "learned": ("the model learns from the groups or copies of all held-out images", "hold out other patients"),
+    "learned": (
+        "the model learns from the groups or copies of all images that were meant for the test",
+        "hold out other patients, or give no split",
+    ),
     "unknown": (
         "there are too few images or groups, a given split has none, or an earlier model has learned from all",
         "add images of new patients or groups",

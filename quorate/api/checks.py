@@ -22,7 +22,7 @@ from quorate.data.public_images import about_public, public_warnings
 from quorate.data.reading.selection_column import CAN_TEST
 from quorate.data.splitting.group_split import units_of
 from quorate.data.splitting.label_records import with_relabelled
-from quorate.data.splitting.owners import Owner, Owners, owners_of, read_images
+from quorate.data.splitting.owners import Owner, Owners, read_images
 from quorate.data.splitting.run_split import Splitter
 from quorate.data.splitting.split_gaps import find_gaps, site_test
 from quorate.discovery.check.data_warnings import data_findings, data_warnings
@@ -235,7 +235,7 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
     check_copies(environment.weights, findings)
     with findings.step("reading the data") as status:
         images = with_copies(read_images(site.data, environment.cache), environment.cache)
-        owners = owners_of(images, site.data, seed=0, site="site")
+        owners = Splitter(site.data, 0, "site").first_owners(images)
         findings.warnings += data_warnings(images, owners, REPLACED)
         findings.urgent |= {str(own) for own in data_findings(images, owners) if own.kind == "groups as classes"}
         findings.warnings += untested_at_site(site, images, owners)

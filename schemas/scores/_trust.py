@@ -12,9 +12,8 @@ from quorate.schemas.base import Frozen, Label, Name
 from quorate.schemas.scores._paired import quantile
 from quorate.schemas.scores.class_scores import Share
 
-NEAR_COPY_METRICS = SEARCHED, FOUND, ACCURACY_OF_OTHERS = "copies_searched", "near_copies", "accuracy_without_copies"
-"""What an owner reports: for how many test images a near copy was sought, how many have one, and the accuracy on the
-other searched ones."""
+NEAR_COPY_METRICS = SEARCHED, FOUND = "copies_searched", "near_copies"
+"""What an owner reports: for how many test images a near copy was sought, and how many have one."""
 
 USUAL_SHARE, USUAL_SHARE_OF_OWNER = 0.15, 0.25
 """The shares of test images with a near copy that harmless look-alikes can explain: in all, and at a single owner."""
@@ -25,7 +24,7 @@ class CopyCounts(Frozen):
 
     searched: NonNegativeInt = Field(description="test images for which a near-duplicate was sought")
     found: NonNegativeInt = Field(description="those that have one")
-    accuracy_of_others: Share | None = Field(default=None, description="on the searched images without one, 0 to 1")
+    accuracy_of_others: Share | None = Field(default=None, description="null, except in some stored reports")
 
     def exceeds(self, share: float, tests: int = 1) -> bool:
         """Whether clearly more than this share has a near copy. tests: how many such questions are asked at once."""
@@ -36,17 +35,14 @@ class CopyCounts(Frozen):
 class NearCopies(CopyCounts):
     """The counts of all owners together."""
 
-    is_inflated: bool = Field(description="whether there are so many that the scores are probably too high")
+    is_inflated: bool = Field(description="whether there are so many that the run states no score")
     owners: dict[Name, CopyCounts] = Field({}, description="the owners that have clearly too many by themselves")
 
     @classmethod
     def of(cls, owners: Mapping[str, CopyCounts]) -> "NearCopies":
         """The sums, and the verdict on them."""
         searched, found = (sum(getattr(c, name) for c in owners.values()) for name in ("searched", "found"))
-        others = [(c.searched - c.found, c.accuracy_of_others) for c in owners.values() if c.searched > c.found]
-        right = [images * accuracy for images, accuracy in others if accuracy is not None]
-        accuracy = min(1.0, sum(right) / (searched - found)) if right and len(right) == len(others) else None
-        total = CopyCounts(searched=searched, found=found, accuracy_of_others=accuracy)
+        total = CopyCounts(searched=searched, found=found)
         most = {name: c for name, c in sorted(owners.items()) if c.exceeds(USUAL_SHARE_OF_OWNER, len(owners))}
         return cls(**dict(total), is_inflated=bool(most) or total.exceeds(USUAL_SHARE), owners=most)
 
@@ -65,6 +61,16 @@ class Trust(Frozen):
 
     near_copies: NearCopies | None = Field(default=None, exclude_if=operator.not_, description="null if not searched")
     contradictions: tuple[Contradiction, ...] = Field(default=(), exclude_if=operator.not_)
+    left_out: NonNegativeInt = Field(
+        default=0,
+        exclude_if=operator.not_,
+        description="test images that no score counts, because the model has learned from their group or a copy",
+    )
+
+    @property
+    def has_too_many_near_copies(self) -> bool:
+        """Whether so many remain on both sides of the split that the run states no score."""
+        return bool(self.near_copies and self.near_copies.is_inflated)
 
 
 def examples_file(folder: Path, run: str) -> Path:

@@ -12,7 +12,7 @@ from quorate.schemas.scores.review import ReviewCounts
 from quorate.schemas.splits import FOLDS
 
 Cause = Literal["few", "given", "privacy", "start_from", "learned", "unknown"]
-"""Why an owner has no test image. `learned`: it is held out, but the model learns from all its groups."""
+"""Why an owner has no test image. `learned`: the model learns from the groups or copies of all that it had."""
 
 
 class Gaps(Frozen):
@@ -31,11 +31,15 @@ class Gaps(Frozen):
 
 
 class SiteTest(Frozen):
-    """What a journal knows of the test images of a site, or of the pool. None: it has not said."""
+    """What a journal knows of the test images of a site, or of the pool. None: it has not said.
+
+    left_out: those that do not count, because the model has learned from them, their copies or their groups.
+    """
 
     classes: tuple[Label, ...] = ()
     review: ReviewCounts | None = None
     gaps: Gaps | None = None
+    left_out: int = Field(default=0, ge=0, exclude_if=operator.not_)
 
 
 class Untested(Frozen):

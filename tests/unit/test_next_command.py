@@ -93,12 +93,12 @@ def test_reports_know_all_methods_that_train_personal_models() -> None:
 
 
 def test_a_finding_is_one_worry_and_contradictions_come_first() -> None:
-    copies = NearCopies.of({"ann": CopyCounts(searched=200, found=100, accuracy_of_others=0.5)})
+    copies = NearCopies.of({"ann": CopyCounts(searched=200, found=100)})
     crossed = Contradiction(fewer=("ann",), more=("bob", "cy"), classes=("cat", "dog"), zero_shot_agrees_with="more")
     report = _report("r").model_copy(update={"trust": Trust(near_copies=copies, contradictions=(crossed,))})
     labels, leak = short_report.worries(report)
-    assert labels.startswith("the labels of ann contradict") and leak.startswith("the accuracy is probably too high")
-    assert len(list(verdicts(report))) == 6, "the full report has the details and the cures"
+    assert labels.startswith("the labels of ann contradict") and "no accuracy" in leak and "100 of 200" in leak
+    assert len(list(verdicts(report))) == 4, "the full report has the details and the cures"
 
 
 @pytest.mark.parametrize(("status", "content"), [("finished", "result"), ("failed", "report"), ("cancelled", "report")])

@@ -8,7 +8,6 @@ from pathlib import Path
 import structlog
 
 from quorate.data.image_contents import ImageTracker, with_contents
-from quorate.data.image_copies import with_copies
 from quorate.data.image_list_cache import FileId, ImageListCache
 from quorate.data.images import Images
 from quorate.data.splitting._scoring_split import ScoringSplitter
@@ -83,17 +82,17 @@ class RunData:
         """List and split the images. Returns the record unless a site keeps it, and what to say about the split."""
         start = self._setting.earlier
         earlier = [self._record_of(start)] if start else []
-        images = with_copies(self._listed(refresh=True), self._cache)
+        images = self._splitter.with_copies(self._listed(refresh=True), self._cache)
         record, changes = self._splitter.decide(images, earlier)
         namesake = self._records.read(self._run, draft=self._splitter.cross_validates) if self._records else None
-        if namesake and namesake.without_labels() != record:
+        if namesake and _sides(namesake) != _sides(record):
             record = self._beside(namesake.without_labels(), images, earlier)
         if not self._setting.experiment.evaluate.all_images:
             record = with_labels(record, images, earlier[0] if earlier else None)
             if start and changes:
                 changes = with_relabelled(changes, images, earlier[0], self._classes_of(start))
         if self._records:
-            self._keep(self._records, record, is_needed=bool(earlier or namesake or record.folds))
+            self._keep(self._records, record, is_needed=bool(earlier or namesake or record.folds or record.seen))
         has_units = not images.is_pinned and (images.groups or len(set(images.copies)) < len(images))
         found = _with_leaks(changes, self._splitter.owners(images, record)) if has_units else changes
         if self._records is None:
@@ -107,13 +106,16 @@ class RunData:
                 log.warning("some images have less privacy", run=self._run, reason=warning)
         if found and found.shared:
             log.warning("owners share test images, and each counts once", images=found.shared)
-        if found and found != changes and (found.copied or found.grouped or found.not_tested):  # these stay here
-            counts = found.model_dump(include={"copied", "grouped", "not_tested"})
+        if found and (found.copied or found.grouped):
+            counts = found.model_dump(include={"copied", "grouped"})
             log.warning(
                 advise("test images have copies or groups in training; `{}` says more", Command("check", "FILE")),
                 **counts,
             )
-        return None, changes
+        if not (found and found.not_tested):
+            return None, changes
+        log.info("the test leaves out images that the model has seen", run=self._run, images=found.not_tested)
+        return None, found.model_copy(update={"copied": 0, "grouped": 0, "shared": 0})  # these stay here
 
     def owners(self) -> tuple[Owners, ImageTracker]:
         """The owners as they were when the run began, and what finds their images now."""
@@ -167,7 +169,7 @@ class RunData:
     def _beside(self, namesake: SplitRecord, images: Images, earlier: list[SplitRecord]) -> SplitRecord:
         """The record at a site that has one of this name. A site knows runs only by name, so it holds for both."""
         pinned, _ = self._splitter.decide(replace(images, copies=(), is_pinned=True), earlier)
-        is_resumed = namesake == pinned  # the run began before copies and groups were kept together
+        is_resumed = _sides(namesake) == _sides(pinned)  # the run began before copies and groups were kept together
         return namesake if is_resumed else self._splitter.decide(images, earlier, namesake)[0]
 
     def _keep(self, records: SiteRecords, record: SplitRecord, *, is_needed: bool) -> None:
@@ -184,6 +186,8 @@ class RunData:
         if record := self._records.read(earlier.run) if self._records else earlier.split:
             lacks_fold_models = self._splitter.cross_validates and not earlier.has_folds
             return record.model_copy(update={"folds": ()}) if lacks_fold_models else record  # so they test nothing
+        if self._splitter.site in earlier.new_sites:
+            return SplitRecord(keys={})
         images = self._lists.load(self._key(earlier.run, earlier.seed)) or self._read()
         return self._splitter.guess_of(earlier, images)
 
@@ -220,6 +224,10 @@ def _images_of(owners: Owners) -> int:
     return sum(len(owner.images) for owner in (owners.clients | owners.held_out).values())
 
 
+def _sides(record: SplitRecord) -> SplitRecord:
+    return record.model_copy(update={"labels": {}, "seen": {}})
+
+
 def _with_leaks(changes: SplitChanges | None, owners: Owners) -> SplitChanges | None:
     """The changes with what copies and groups mean for the test; still None in a first run that has nothing to say."""
     everyone = (owners.clients | owners.held_out).values()
@@ -227,5 +235,5 @@ def _with_leaks(changes: SplitChanges | None, owners: Owners) -> SplitChanges | 
     counts["shared"] = len(shared_tests(owners))
     if changes:
         return changes.model_copy(update=counts)
-    counts["not_tested"] = sum(owner.not_tested for owner in owners.held_out.values())
+    counts["not_tested"] = owners.not_tested + sum(own.not_tested for own in owners.held_out.values())
     return SplitChanges.model_validate({"new": 0, "is_complete": True, **counts}) if any(counts.values()) else None

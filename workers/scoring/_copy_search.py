@@ -1,5 +1,7 @@
 """Searches the owners here for test images with a near copy, once per run, and adds the counts to their results.
 
+It checks the split, which has kept together the near copies that it knew (see `near_copy_sets`).
+
 The test images of each owner are compared with the training images of all owners here, because the joint model learns
 from all of them. Only counts leave. The names of the files go into a table on this machine.
 
@@ -45,7 +47,7 @@ from quorate.learning.method import Method
 from quorate.learning.setting import Setting
 from quorate.schemas.errors import DataError
 from quorate.schemas.messages import ClientResult, Task
-from quorate.schemas.scores._trust import ACCURACY_OF_OTHERS, FOUND, SEARCHED, USUAL_SHARE, CopyCounts, examples_file
+from quorate.schemas.scores._trust import FOUND, SEARCHED, USUAL_SHARE, CopyCounts, examples_file
 from quorate.workers.execution.resources import Resources
 from quorate.workers.scoring.owner_scores import Evaluation
 
@@ -92,7 +94,7 @@ class CopySearch:
         """Add the counts to the results of these owners."""
         copies = self._copies() if evaluated else {}
         for name, found in evaluated.items():
-            metrics = results[name].metrics | _metrics(copies, found.owner, found.test.right)
+            metrics = results[name].metrics | _metrics(copies, found.owner)
             encodes, self.encodes = results[name].encodes + self.encodes, 0
             results[name] = results[name].model_copy(update={"metrics": metrics, "encodes": encodes})
 
@@ -168,14 +170,11 @@ def _batches(owners: Sequence[Owner]) -> Iterator[list[Owner]]:
     yield batch
 
 
-def _metrics(copies: Copies, owner: Owner, right: torch.Tensor) -> dict[str, float]:
-    """What an owner reports of the search. right: for each of its test images, whether the model gets it right."""
+def _metrics(copies: Copies, owner: Owner) -> dict[str, float]:
+    """What an owner reports of the search."""
     files = PathList(owner.images.paths).strings
-    tested = zip((files[i] for i in owner.parts.tested.tolist()), right.tolist(), strict=True)
-    searched = [(copies[file], is_right) for file, is_right in tested if file in copies]
-    others = [is_right for copy, is_right in searched if copy is None]
-    counts = {SEARCHED: float(len(searched)), FOUND: float(len(searched) - len(others))} if searched else {}
-    return counts | ({ACCURACY_OF_OTHERS: sum(others) / len(others)} if others else {})
+    searched = [copies[files[i]] for i in owner.parts.tested.tolist() if files[i] in copies]
+    return {SEARCHED: float(len(searched)), FOUND: float(sum(map(bool, searched)))} if searched else {}
 
 
 def _nearest(points: torch.Tensor, turns: Sequence[tuple[Labelled, torch.Tensor]], purity: float = 1.0) -> torch.Tensor:

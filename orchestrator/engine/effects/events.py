@@ -26,7 +26,8 @@ def adapters(method: Method, clients: Iterable[str]) -> dict[str, dict[str, str]
 
 def site_warnings(plan: Plan, description: Description) -> Iterator[str]:
     """What the description of a site, or of the pool, means for test images and for the privacy budget."""
-    yield from split_warnings(description.split_changes, description.site)
+    only_scores = plan.experiment.evaluate.all_images
+    yield from split_warnings(description.split_changes, description.site, only_scores=only_scores)
     budget = plan.privacy_budget
     clients = sum(split.weight > 0 for split in description.clients.values())
     if budget and description.site and clients > 1:
@@ -39,8 +40,13 @@ def site_warnings(plan: Plan, description: Description) -> Iterator[str]:
 
 def _tests(descriptions: Iterable[Description]) -> dict[str, dict[str, Any]]:
     """The fact `tests`."""
-    tests = {d.site or "": SiteTest(classes=d.classes, review=d.review, gaps=d.gaps) for d in descriptions}
+    tests = {d.site or "": _test(d) for d in descriptions}
     return {"tests": {site: test.model_dump(mode="json", exclude_defaults=True) for site, test in tests.items()}}
+
+
+def _test(found: Description) -> SiteTest:
+    left_out = found.split_changes.not_tested if found.split_changes else 0
+    return SiteTest(classes=found.classes, review=found.review, gaps=found.gaps, left_out=left_out)
 
 
 def _names_classes(description: Description) -> bool:

@@ -17,6 +17,7 @@ from quorate.data.multimaps import lists_by_key
 from quorate.data.partitions._shares import by_name
 from quorate.data.reading.corrections import Corrections
 from quorate.data.reading.review_tables import unlisted_images, with_listed_review
+from quorate.data.splitting.drawn_tests import drawn_files, set_aside, with_drawn_tests
 from quorate.data.splitting.group_split import (
     Overlap,
     ValidationUnits,
@@ -98,6 +99,7 @@ class Owners:
 
     skipped: files left out because they cannot be read. ignored, notes, objective, warnings: as in Images.
     has_given_split: the data say what each image is for.
+    not_tested: the test images of the clients that are left out, because the model learns from their units.
     """
 
     clients: dict[str, Owner]
@@ -109,6 +111,7 @@ class Owners:
     objective: Objective = "single_label"
     warnings: tuple[str, ...] = ()
     has_given_split: bool = False
+    not_tested: int = 0
 
     @cached_property
     def _owners_per_group(self) -> dict[str, int]:
@@ -236,7 +239,11 @@ def owners_of(
         has_given_split=has_given_split,
     )
     deals_units = test_share or _has_units(images, data) or images.has_chosen
-    return _with_whole_units(owners, images, mine | held, seed, test_share) if deals_units else owners
+    drawn = set() if independent else drawn_files(images, units_of)
+    owners = set_aside(owners, drawn)
+    if deals_units:
+        owners = _with_whole_units(owners, images, mine | held, seed, test_share)
+    return with_drawn_tests(owners, drawn)
 
 
 def _has_units(images: Images, data: Data) -> bool:

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Self
 
@@ -10,10 +11,14 @@ import numpy as np
 from pydantic import ValidationError
 
 from quorate.data.image_contents import with_contents
+from quorate.data.image_copies import with_copies
 from quorate.data.images import Images
+from quorate.data.near_copy_sets import with_near_copies
+from quorate.data.splitting.drawn_tests import drawn_files, with_drawn_tests
 from quorate.data.splitting.fold_records import drawn_folds, with_folds, with_more_training
 from quorate.data.splitting.owners import Owner, Owners, owners_of
-from quorate.data.splitting.private_units import without_learned_tests
+from quorate.data.splitting.private_units import private_units, without_learned_tests
+from quorate.data.splitting.seen_images import seen_keys, without_seen
 from quorate.data.splitting.shared_tests import with_tests_once
 from quorate.data.splitting.split_records import (
     as_recorded,
@@ -77,6 +82,11 @@ class Splitter:
         """Whether its records have folds."""
         return self.uses_all_labels and not self.independent
 
+    def with_copies(self, images: Images, cache: Path) -> Images:
+        """The images with the copies that stay in one part. Whether two are near copies depends on all the others."""
+        images = with_copies(images, cache)
+        return images if self.independent else with_near_copies(images, cache)
+
     def decide(
         self, images: Images, earlier: Sequence[SplitRecord] = (), namesake: SplitRecord | None = None
     ) -> tuple[SplitRecord, SplitChanges | None]:
@@ -90,13 +100,21 @@ class Splitter:
         if before and self.independent:
             return next_private_record(images, owners, before, by_patient=self.by_patient)
         record, changes = next_record(images, owners, before) if before else (first_record(images, owners), None)
-        if not self.cross_validates:
+        if self.cross_validates:
+            record = self._folded(record, images, owners, earlier, namesake)
+        if self.independent:
             return record, changes
+        return record.model_copy(update={"seen": seen_keys(images, owners, record)}), changes
+
+    def _folded(
+        self, record: SplitRecord, images: Images, owners: Owners, earlier: Sequence[SplitRecord],
+        namesake: SplitRecord | None,
+    ) -> SplitRecord:  # fmt: skip
         record = with_more_training(record, images, as_recorded(owners, record), keeps_val=self.keeps_val)
         generator = np.random.default_rng(derive(self.seed, "folds", self.site or ""))
         kept = namesake.folds if namesake else ()
         folds = drawn_folds(images, as_recorded(owners, record), earlier, kept, generator)
-        return record.model_copy(update={"folds": folds}), changes
+        return record.model_copy(update={"folds": folds})
 
     def guess(self, images: Images) -> SplitRecord:
         """Stands in for a missing record. It is right if that was a first run on exactly these images.
@@ -134,7 +152,13 @@ class Splitter:
             recorded = replace(recorded, clients=clients)
         elif record.folds:
             recorded = with_folds(recorded, record)
-        return with_tests_once(recorded, independent=self.independent)
+        return with_tests_once(without_seen(recorded, record), independent=self.independent)
+
+    def first_owners(self, images: Images) -> Owners:
+        """The owners in a first run. A record is made only if it can change them."""
+        ignores_units = bool(images.parts) or self.data.split == "permutation"
+        needs_record = self.cross_validates or (ignores_units and not self.independent)
+        return self.owners(images, self.decide(images)[0] if needs_record else None)
 
     def _drawn(self, images: Images) -> Owners:
         owners = owners_of(
@@ -143,6 +167,7 @@ class Splitter:
         )  # fmt: skip
         if not self.independent:
             return owners
+        owners = with_drawn_tests(owners, drawn_files(images, partial(private_units, by_patient=self.by_patient)))
         clients = {name: self._private(self.usable(owner)) for name, owner in owners.clients.items()}
         held_out = {name: self.usable(owner) for name, owner in owners.held_out.items()}
         return replace(owners, clients=clients, held_out=held_out)

@@ -79,6 +79,8 @@ def _cause(owner: Owner, owners: Owners, *, has_earlier: bool, is_private: bool)
     is_given = owners.has_given_split
     if is_given and "test" not in owner.images.parts:
         return "given"
+    if is_given and owners.not_tested:
+        return "learned"
     if len(set(units_of(owner.images))) < 2 and not is_given:
         return "few"
     return "start_from" if has_earlier else "privacy" if is_private else "few"

@@ -22,6 +22,7 @@ from quorate.data.disjoint_sets import DisjointSets
 from quorate.data.image_contents import content_of, short_hash
 from quorate.data.images import Images
 from quorate.data.multimaps import lists_by_key
+from quorate.data.selection import TEST
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.train_test_split import PARTS, Parts
 from quorate.schemas.errors import DataError
@@ -242,7 +243,7 @@ def _images_of(owner: Owner, *, is_held_out: bool) -> Iterator[_Image]:
         yield _Image(
             *_keys(images, i),
             use="free" if is_held_out else uses.get(i, "free"),
-            is_given=is_held_out or bool(images.parts),
+            is_given=is_held_out or bool(images.parts) or images.selection[i : i + 1] == (TEST,),
             is_held_out=is_held_out,
             is_untested=is_held_out and i not in uses,
             stratum=(owner.name, 0 if images.groups and images.is_pinned else label),

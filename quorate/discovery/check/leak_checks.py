@@ -1,4 +1,4 @@
-"""Warns of copies and groups that make a test look better than it is, and of pictures with two classes."""
+"""Warns of copies and groups on both sides of the split, and of pictures with two classes."""
 
 import json
 from collections import defaultdict
@@ -23,15 +23,24 @@ from quorate.schemas.advice import Flag, Wording
 from quorate.schemas.splits import shared_tests_warning
 
 FLATTERS = "the accuracy will look better than it is"
+LEFT_OUT = "the test leaves such images out"
 NEW_SPLIT = Wording("for a split that keeps them together, add " + Flag("role", {"split": None}), datasets=NO_SPLIT)
 
 
 def leak_warnings(owners: Owners) -> Iterator[str]:
-    """The warnings for these owners and their split. They name files, so they must stay on this machine."""
+    """The warnings for these owners and the split of their run. They name files, so they must stay on this machine.
+
+    Only a private or a pinned split still has copies or groups on both sides.
+    """
     everyone = list((owners.clients | owners.held_out).values())
-    findings = [*_tested_copies(everyone), *_shared_tests(len(shared_tests(owners)))]
+    findings = [*_tested_copies(everyone, effect=FLATTERS), *_shared_tests(len(shared_tests(owners)))]
     if not any(owner.images.is_pinned for owner in everyone):
-        findings += [*shared_groups(everyone), *_missed_groups(everyone), *_untested(owners), *_two_classes(everyone)]
+        findings += [
+            *shared_groups(everyone, FLATTERS),
+            *_missed_groups(everyone),
+            *_untested(owners),
+            *_two_classes(everyone),
+        ]
     return map(str, findings)
 
 
@@ -60,20 +69,22 @@ def _shared_tests(images: int) -> list[Finding]:
     return [Finding("shared tests", shared_tests_warning(images))] if images else []
 
 
-def _tested_copies(owners: Sequence[Owner], bound: str = "") -> Iterator[Finding]:
+def _tested_copies(owners: Sequence[Owner], bound: str = "", effect: str = LEFT_OUT) -> Iterator[Finding]:
     if pairs := list(find_overlap(owners)):
         tested, trained = map(short_path, pairs[0])
-        text = f"trained on and tested on: {bound}{counted(len(pairs), 'image')}, such as {tested}, a copy of {trained}"
+        text = (
+            f"in both training and test: {bound}{counted(len(pairs), 'image')}, such as {tested}, a copy of {trained}"
+        )
         fix, paths = "remove the copies, or let Quorate make a stratified split", [str(path) for path, _ in pairs]
-        yield Finding("tested copies", f"{text}; {FLATTERS}", fix, NEW_SPLIT, paths=paths)
+        yield Finding("tested copies", f"{text}; {effect}", fix, NEW_SPLIT, paths=paths)
 
 
-def shared_groups(owners: Sequence[Owner]) -> Iterator[Finding]:
-    """Warn of groups that are both trained and tested on."""
+def shared_groups(owners: Sequence[Owner], effect: str = LEFT_OUT) -> Iterator[Finding]:
+    """Warn of groups that have both training and test images."""
     if pairs := list(find_shared_groups(owners)):
         tested, trained = map(short_path, pairs[0])
         text = f"groups on both sides of the split that the data give: {counted(len(pairs), 'test image')}"
-        text += f", such as {tested}, of the same group as {trained}; {FLATTERS}"
+        text += f", such as {tested}, of the same group as {trained}; {effect}"
         fix = "move each group to one side, or let Quorate make the split"
         yield Finding("tested groups", text, fix, NEW_SPLIT, role="group")
 
@@ -95,9 +106,10 @@ def _missed_groups(owners: Sequence[Owner]) -> Iterator[Finding]:
 
 
 def _untested(owners: Owners) -> Iterator[Finding]:
-    for name, owner in owners.held_out.items():
-        if count := owner.not_tested:
-            text = f"{name}: the test leaves out {counted(count, 'image')} whose copies or groups owners learn from"
+    counts = {"": owners.not_tested} | {f"{name}: ": owner.not_tested for name, owner in owners.held_out.items()}
+    for where, count in counts.items():
+        if count:
+            text = f"{where}the test leaves out {counted(count, 'image')} whose copies or groups owners learn from"
             yield Finding("smaller test", text)
 
 

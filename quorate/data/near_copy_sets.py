@@ -1,0 +1,87 @@
+"""Finds the near copies that pixels show, such as the frames of a video or a mirrored picture, before a split is made.
+
+Two images of one class are near copies if their outlines are very alike, and far more alike than each is to the crowd
+around it. So pictures that all resemble each other, as X-rays do, are none. Neither are the frames of a long and still
+video, which are a crowd themselves. After the training, `_near_copies` therefore searches for what has remained.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import numpy.typing as npt
+
+from quorate.data.disjoint_sets import DisjointSets
+from quorate.data.images import Images, Indices, Mask
+from quorate.data.path_list import PathList
+from quorate.data.thumbnails import _OUTLINE_SIDE, Thumbnails
+
+NEAR, CLOSER, CROWD = 0.8, 0.4, 24
+"""A near copy has this correlation, and at most this share of the distance to the 24th closest image."""
+
+NEAR_IN_SERIES, CLOSER_IN_SERIES = 0.75, 0.5
+"""The same if most images have a near copy. They then come in series, and a missed link would cut one in two."""
+
+BLOCK = 2048
+"""Only so many neighbours by class and name are compared with each other, so the time is linear."""
+
+LENGTH = 2048
+"""Outlines are whole numbers in vectors of this length. Their products are exact, so all machines agree."""
+
+Matrix = npt.NDArray[np.float32]
+
+
+def with_near_copies(images: Images, cache: Path) -> Images:
+    """Return images that come `with_copies`, with one key in `copies` for each set of near copies.
+
+    Images with a group are left alone: a few chance likenesses would chain all patients together.
+    """
+    compared = _compared(images)
+    if len(compared) <= CROWD:
+        return images
+    thumbnails, files, sets = Thumbnails(cache), PathList(images.paths).strings, DisjointSets()
+    for block in np.array_split(compared, -(-len(compared) // BLOCK)):
+        outlines = thumbnails.outlines({images.contents[i]: files[i] for i in block})
+        grey = b"".join(outlines.get(images.contents[i], bytes(_OUTLINE_SIDE**2)) for i in block)
+        for one, other in _pairs(_likeness(grey), images.labels[block]):
+            sets.join(images.copies[block[one]], images.copies[block[other]])
+    return replace(images, copies=tuple(map(sets.root, images.copies)))
+
+
+def _compared(images: Images) -> Indices:
+    """One image of each set of copies that has no group, in the order of the classes."""
+    first: dict[str, int] = {}
+    for i, key in enumerate(images.copies):
+        if not (images.groups and images.groups[i]):
+            first.setdefault(key, i)
+    found = np.fromiter(first.values(), np.int64)
+    return found[np.argsort(images.labels[found], kind="stable")]
+
+
+def _likeness(outlines: bytes) -> Matrix:
+    """The correlation of each two outlines, if one may be mirrored and turned by right angles. A flat one has 0."""
+    grey = np.frombuffer(outlines, np.uint8).reshape(-1, _OUTLINE_SIDE, _OUTLINE_SIDE).astype(np.float64)
+    grey -= grey.mean(axis=(1, 2), keepdims=True)
+    lengths = np.linalg.norm(grey, axis=(1, 2), keepdims=True).clip(min=1)
+    grey = (grey * LENGTH / lengths).round().astype(np.float32)
+    rows, best = grey.reshape(len(grey), -1), np.zeros((len(grey),) * 2, np.float32)
+    for side in (grey, grey.mT):
+        for turned in (side, side[:, ::-1], side[:, :, ::-1], side[:, ::-1, ::-1]):
+            np.maximum(best, turned.reshape(rows.shape) @ rows.T, out=best)
+    return best / np.float32(LENGTH**2)
+
+
+def _pairs(likeness: Matrix, labels: Indices) -> Iterator[list[int]]:
+    """The places of the images that are near copies of each other."""
+    crowd = np.partition(likeness, -CROWD - 1)[:, -CROWD - 1, None]
+    may_pair = (labels[:, None] == labels) & ~np.eye(len(labels), dtype=np.bool_)
+
+    def links(near: float, closer: float) -> Mask:
+        stands_out = (likeness >= near) & (1 - likeness < closer * (1 - crowd))
+        return np.asarray(stands_out & stands_out.T & may_pair)
+
+    found = links(NEAR, CLOSER)
+    if found.any(axis=1).mean() > 0.5:
+        found = links(NEAR_IN_SERIES, CLOSER_IN_SERIES)
+    yield from np.argwhere(np.triu(found)).tolist()
