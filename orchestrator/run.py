@@ -29,6 +29,7 @@ from quorate.orchestrator.experiment.loader import normalised
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.monitoring.broadcast import Broadcast
 from quorate.orchestrator.outcome import summary
+from quorate.orchestrator.outcome.exchanged_labels import refuse_exchanged_labels
 from quorate.orchestrator.storage import clearing, keys, more_versions, personal_models
 from quorate.orchestrator.storage.cleanup import sweep
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits, put_once
@@ -312,6 +313,7 @@ def _run_to_end(
         loop.run_to_end()
         if loop.rounds:
             loop.rounds.refinement.warn_of_failures()
+            refuse_exchanged_labels(plan, commits, loop.journal.events)
         if stop := loop.state.stop:
             ending = Ending("finished", stop.words, cause=stop.code)
     except (RunFailed, KeyHolderUnavailable) as e:
@@ -360,7 +362,7 @@ def _record_end(loop: Loop, commits: Commits, ending: Ending, outages: OutageLog
     if ending.cause:
         facts["cause"] = ending.cause
     if best:
-        facts["best"] = {"version": best.version, "validation": best.accuracy(best.sites)}
+        facts["best"] = {"version": best.version, "validation": best.value(best), "score": best.measure}
     loop.journal.record("finished", at, number, **facts, **_kept_at_sites(last))
     stored = commits.put_journal(number, loop.journal.events)
     final = Final(run=commits.run, version=number, journal=stored, best=best, **ending._asdict())

@@ -162,8 +162,9 @@ class Evaluate(Frozen):
     answers. That costs no more epsilon. It is on in such runs.
     patience: stop after so many evaluations in a row without a better validation score, once each live owner has its
     `rounds.min_updates`; null never stops early.
-    score: what picks the best version and the thresholds. With another one than `accuracy`, all classes count the same
-    for `alone` and `personal`. thresholds: choose above which probability an image gets each label. `true` chooses on
+    score: what picks the best version and the thresholds. `accuracy` picks the version by the run's headline measure,
+    so by the AUC with several labels. With another one, all classes count the same for `alone` and `personal`.
+    thresholds: choose above which probability an image gets each label. `true` chooses on
     the validation images, by `score`. `auto` is for multi-label data, and its default with `logistic`. It also takes
     folds, and balances sensitivity and specificity unless `score` names another goal.
     alone: at the end, each owner compares the result with its local-only baseline, a model of its own images.

@@ -83,8 +83,13 @@ class Best(Frozen):
     """The evaluated version with the highest validation score."""
 
     version: NonNegativeInt
-    score: str = Field("accuracy", exclude_if=lambda score: score == "accuracy", description="`evaluate.score`")
-    validation: float = Field(description="that score on the validation splits of the training owners, 0 to 1")
+    score: str = Field(
+        "accuracy",
+        exclude_if=lambda score: score == "accuracy",
+        description="`evaluate.score`. By default it is `auc` with several labels, and `recall` with captions",
+    )
+    validation: float = Field(description="that score over the validation images of all training owners, 0 to 1")
+    headline: Headline | None = Field(None, exclude_if=operator.not_, description="its score on the test images")
     mean: Accuracy = Field(None, description="mean over the training owners on their test splits, 0 to 1")
     held_out: dict[Name, float] = Field({}, exclude_if=operator.not_, description="per held-out domain, 0 to 1")
     left_out: tuple[Name, ...] = Field((), exclude_if=operator.not_, description="who is missing from `mean`")

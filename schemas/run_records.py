@@ -15,6 +15,7 @@ from quorate.schemas.method_profile import profile_of
 from quorate.schemas.migrations import causes as stored_causes
 from quorate.schemas.names import assigned
 from quorate.schemas.scores.class_scores import Predictions, named_score
+from quorate.schemas.scores.headline import VALIDATION_SCORES
 
 
 class OpenTask(Frozen):
@@ -153,27 +154,42 @@ class Candidate(Frozen):
     """An evaluated version, which may be the best one.
 
     models, assignment: as in its commit. sites: for each site that has answered (the pool is ""), the number of its
-    clients and the sum of their validation accuracies. score, predictions: with another `evaluate.score`, its name,
-    and the sites with their predictions for the validation images.
+    clients and the sum of their validation accuracies. by_images: for each of VALIDATION_SCORES, the same with each
+    client counting once per validation image. score, predictions: with another `evaluate.score`, its name, and the
+    sites with their predictions for the validation images.
     """
 
     version: NonNegativeInt
     models: dict[str, BlobRef]
     assignment: dict[Name, str] = {}
     sites: dict[str, tuple[int, float]] = {}
+    by_images: dict[str, dict[str, tuple[int, float]]] = Field(default={}, exclude_if=operator.not_)
     score: str = Field(default="", exclude_if=operator.not_)
     predictions: tuple[tuple[str, Predictions], ...] = Field(default=(), exclude_if=operator.not_)
 
-    def value(self, sites: Collection[str]) -> float:
-        """The score at these sites that decides which version is the best."""
-        if not self.score:
-            return self.accuracy(sites)
-        return round(named_score(self.score, [p for site, p in self.predictions if site in sites]) or 0.0, 6)
+    @property
+    def measure(self) -> str:
+        """The name of the score by which it is judged."""
+        return self.score or next((name for name in VALIDATION_SCORES if name in self.by_images), "accuracy")
 
-    def accuracy(self, sites: Collection[str]) -> float:
-        """The mean over the clients of these sites. It is rounded, so that the order of answers cannot break a tie."""
-        clients, totals = zip(*(self.sites[site] for site in sites), strict=True)
-        return round(float(sum(totals) / sum(clients)), 6)
+    def value(self, other: "Candidate") -> float:
+        """Return its score at the sites that have evaluated the other too, in the best measure that both have.
+
+        They must have a site in common. The score is rounded, so that the order of answers cannot break a tie.
+        """
+        common = self.sites.keys() & other.sites.keys()
+        if self.score:
+            return round(named_score(self.score, [p for site, p in self.predictions if site in common]) or 0.0, 6)
+        for name in VALIDATION_SCORES:
+            own = self.by_images.get(name, {})
+            if sites := own.keys() & other.by_images.get(name, {}).keys():
+                return _mean_at(own, sites)
+        return _mean_at(self.sites, common)
+
+
+def _mean_at(sums: dict[str, tuple[int, float]], sites: Collection[str]) -> float:
+    counts, totals = zip(*(sums[site] for site in sorted(sites)), strict=True)
+    return round(float(sum(totals) / sum(counts)), 6)
 
 
 class Validation(Frozen):

@@ -27,14 +27,15 @@ from quorate.schemas.causes import Cause, Stop
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import DeliveredEvent, DescribedEvent
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.from_events.evaluations import Evaluations, mean
-from quorate.schemas.from_events.measure import measured
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.headline import headline_at
 from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.from_events.short_names import short_names, shortened
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.from_events.version_scores import newest_scores, scores_of
 from quorate.schemas.messages import ALL, Split
 from quorate.schemas.run_records import Event
+from quorate.schemas.scores.headline import Headline
 from quorate.schemas.waiting import KEY_HOLDER, WaitingEvent, held_model, way_out
 
 SHOWN_REPEATS = 3
@@ -57,9 +58,10 @@ PATIENCE = 2
 """So many versions later, the scores of a version get their line even if some owners are missing from them."""
 
 
-def _figures(average: float | None, worst: float | None, left_out: Sequence[str]) -> str:
+def _figures(headline: Headline, worst: float | None, left_out: Sequence[str]) -> str:
+    lowest = f", worst owner {percent(worst)}" if headline.score else ""
     lacking = f", not counting {listed(left_out, 3)}" if left_out else ""
-    return f"mean {percent(average)}, worst {percent(worst)}{lacking}"
+    return f"{headline}{lowest}{lacking}"
 
 
 class ScoreLines:
@@ -78,8 +80,8 @@ class ScoreLines:
         if version in self.shown or not tested or any(accuracies.get(client) is None for client in tested):
             return
         # Version 0 is a new adapter, which may be a little less accurate than CLIP without it.
-        zero_shot = [a for client, a in measured(self.evaluations, version)[1].zero_shot.items() if client in tested]
-        compared = f"; zero-shot {percent(mean(zero_shot))}" if zero_shot and not self.shown else ""
+        zero_shot = None if self.shown else headline_at(self.evaluations, version).zero_shot
+        compared = "" if zero_shot is None else f"; zero-shot {percent(zero_shot)}"
         self.shown.add(version)
         yield from (line + compared for line in self._line(version))
 
@@ -94,17 +96,18 @@ class ScoreLines:
         """Yield the line of the last version, whose scores come ahead of the verdict."""
         if facts.mean is not None and version not in self.shown:
             self.shown.add(version)
-            yield f"{facts.measure} {_figures(facts.mean, facts.worst, facts.left_out)}"
+            yield f"{facts.measure} {_figures(facts.headline, facts.worst, facts.left_out)}"
 
     def status(self) -> str:
         """Return the newest scores, for the panel."""
         if found := newest_scores(self.evaluations):
-            return f"{found.measure} of version {found.version}: {_figures(found.mean, found.worst, found.left_out)}"
+            figures = _figures(found.headline, found.worst, found.left_out)
+            return f"{found.measure} of version {found.version}: {figures}"
         return f"accuracy of version {max(self.evaluations.accuracies, default=0)}: not yet known"
 
     def _line(self, version: int) -> Iterator[str]:
         if found := scores_of(self.evaluations, version):
-            yield f"{found.measure} {_figures(found.mean, found.worst, found.left_out)}"
+            yield f"{found.measure} {_figures(found.headline, found.worst, found.left_out)}"
 
 
 def ready_to_use(model: str) -> str:

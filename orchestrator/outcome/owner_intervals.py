@@ -1,11 +1,10 @@
 """The 95 % interval of one owner's score, which counts a patient or another group once."""
 
-from quorate.orchestrator.outcome.confidence_intervals import _grouped_wilson
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.measure import Measure, scores_in
 from quorate.schemas.from_events.retrieval import mean_recalls
 from quorate.schemas.scores.class_scores import _units
-from quorate.schemas.scores.intervals import auc_interval
+from quorate.schemas.scores.intervals import auc_interval, share_of
 from quorate.schemas.scores.ranking import AUC_VARIANCE
 from quorate.schemas.scores.retrieval import ReportedRecalls
 
@@ -19,11 +18,12 @@ def owner_interval(evaluations: Evaluations, version: int, owner: str, measure: 
         score = evaluations.known_at(version).get(owner)
     if score is None or not images:
         return None
+    units = _units(max(1, images), pairs)
     if measure == "accuracy":
-        return _grouped_wilson(score, images, pairs)
-    if measure == "recall":
-        found = mean_recalls([ReportedRecalls(**facts["recalls"])], [_units(max(1, images), pairs)]).final["mean"]
-        return found.low, found.high
-    half = max(1.0, _units(images, pairs) / 2)
-    found = auc_interval(score, half, half, facts.get(AUC_VARIANCE, 0.0))
+        found = share_of(round(score * images) / images, units)
+    elif measure == "recall":
+        found = mean_recalls([ReportedRecalls(**facts["recalls"])], [units]).final["mean"]
+    else:
+        half = max(1.0, units / 2)
+        found = auc_interval(score, half, half, facts.get(AUC_VARIANCE, 0.0))
     return found.low, found.high

@@ -92,10 +92,8 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
     return {
         "version": version,
         "early": evaluations.early_start.model_at(version),
-        "headline": headline_at(evaluations, version),
-        "accuracy": evaluations.report(version),
+        **_accuracies(evaluations, version),
         "scored_with": evaluations.scored_with(version),
-        "overall": overall_at(evaluations, version) if evaluations.objective == "single_label" else None,
         "ranking": ranking_at(evaluations, version),
         "retrieval": retrieval_at(evaluations, version),
         "central_test": central_test_at(evaluations, version),
@@ -117,6 +115,17 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
     }
 
 
+def _accuracies(evaluations: Evaluations, version: int) -> dict[str, Any]:
+    """The headline, and the other figures over all owners. They all go if near copies forbid a score."""
+    headline = headline_at(evaluations, version)
+    accuracy = evaluations.report(version)
+    if headline.unstated == "near_copies":
+        accuracy = accuracy.model_copy(update={"mean": None, "worst": None})
+    has_overall = headline.score and evaluations.objective == "single_label"
+    overall = overall_at(evaluations, version) if has_overall else None
+    return {"headline": headline, "accuracy": accuracy, "overall": overall}
+
+
 def at_version(report: Report, events: Collection[Event], version: int) -> Report:
     """The report with the scores of any version, and with those who were missing up to it."""
     evaluations = Evaluations(events)
@@ -128,8 +137,14 @@ def _best(best: dict[str, Any], evaluations: Evaluations) -> Best:
     if evaluations.score != "accuracy":
         best = best | {"score": evaluations.score, "validation": evaluations.validation_score(best["version"]) or 0.0}
     version = best["version"]
-    held_out, left_out = dict(evaluations.at(version).held_out), evaluations.left_out(version)
-    return Best(**best, mean=evaluations.report(version).mean, held_out=held_out, left_out=left_out)
+    scores = _accuracies(evaluations, version)
+    return Best(
+        **best,
+        headline=scores["headline"],
+        mean=scores["accuracy"].mean,
+        held_out=dict(evaluations.at(version).held_out),
+        left_out=evaluations.left_out(version),
+    )
 
 
 def _warnings(events: Iterable[Event], evaluations: Evaluations) -> Iterator[str]:

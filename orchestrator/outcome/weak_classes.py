@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 
 from quorate.infra.terminal.formatting import counted, listed
-from quorate.orchestrator.outcome.confidence_intervals import _grouped_wilson
 from quorate.schemas.report import Report
 from quorate.schemas.scores.class_scores import ClassScores, _units
 from quorate.schemas.scores.noisy import RARELY
@@ -44,8 +43,8 @@ def of_personal_models(report: Report) -> Iterator[str]:
 
 def is_weak(scores: ClassScores) -> bool:
     """Whether the class is rarely found, and its whole interval is below one half."""
-    recall = scores.recall or 0.0
-    return recall < RARELY and _grouped_wilson(recall, scores.images, scores.grouped_pairs)[1] < 1 / 2
+    recall = scores.recall_interval
+    return recall is not None and recall.value < RARELY and recall.high < 1 / 2
 
 
 def too_rare(report: Report) -> set[str]:

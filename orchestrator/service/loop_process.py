@@ -77,7 +77,10 @@ class Feed:
             return {"version": event.version, "last": event.wall, "is_delivered": False, **cleared}
         if event.event == "delivered":
             facts = first([event], DeliveredEvent)
-            scores = facts.model_dump(exclude={"expected"}) | {"scored_version": event.version}
+            scores = facts.model_dump(exclude={"expected"}) | {
+                "headline": facts.headline,
+                "scored_version": event.version,
+            }
             return {"is_delivered": not facts.expected, **(scores if facts.mean is not None else {})}
         return {}
 
@@ -86,7 +89,7 @@ class Feed:
         if found is None or found.version < (self.progress.scored_version or 0):
             return {}
         whose = {"measure": found.measure, "scored_version": found.version, "left_out": found.left_out}
-        return {"mean": found.mean, "worst": found.worst, **whose}
+        return {"headline": found.headline, "mean": found.mean, "worst": found.worst, **whose}
 
 
 def run(job: Job) -> int:

@@ -37,6 +37,7 @@ from quorate.schemas.experiment import Experiment, StoredExperiment
 from quorate.schemas.from_events.measure import Measure
 from quorate.schemas.migrations import experiments
 from quorate.schemas.run_records import Event
+from quorate.schemas.scores.headline import Headline
 from quorate.schemas.waiting import Trouble, WaitingEvent
 
 FOLDER = Path(".quorate/service")
@@ -88,7 +89,7 @@ class Service(Frozen):
 class Progress(Frozen):
     """How far a run is. last: Unix seconds of its last version. waiting: the event that says for whom it waits.
 
-    mean, worst: the newest scores of the clients, in `measure`. They are of `scored_version`, and lack `left_out`.
+    headline, mean, worst: the newest scores, in `measure`. They are of `scored_version`, and lack `left_out`.
     troubles: of the last `waiting` event; a new version does not end them.
     is_delivered: the version is the last one and can be used, and the verdict follows.
     """
@@ -97,6 +98,7 @@ class Progress(Frozen):
     versions: int
     version: int = 0
     last: float | None = None
+    headline: Headline = Headline()
     mean: float | None = None
     worst: float | None = None
     measure: Measure = "accuracy"

@@ -136,4 +136,4 @@ def _as_json(run: RunTimeline) -> dict[str, Any]:
 
 
 def _table(rows: list[Row]) -> Table:
-    return formatting.table(run_rows.HEAD, map(run_rows.cells, rows), left=2, shrink=6)
+    return formatting.table(run_rows.HEAD, map(run_rows.cells, rows), left=2, shrink=len(run_rows.HEAD) - 1)

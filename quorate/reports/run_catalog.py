@@ -43,7 +43,6 @@ from quorate.schemas.errors import (
     StoreError,
 )
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.from_events.measure import Measure, measure_of, owner_scores
 from quorate.schemas.from_events.protection import protection_label, why_all_wait
 from quorate.schemas.from_events.short_names import short_names_in
 from quorate.schemas.from_events.timeline import RunOwner, RunTimeline, TimelineRound
@@ -118,14 +117,6 @@ class RunCatalog:
     def has_ended(self, name: str) -> bool:
         """Whether a run has ended; False if the state store does not say. Raises ConfigError if there is none."""
         return self._owner(name) is None and not self.problem and self.summary(name).has_ended
-
-    def scores(self, run: RunTimeline) -> tuple[float | None, float | None, Measure]:
-        """The mean and the worst of the clients, and their measure: in the report, or else at the latest evaluation."""
-        if run.report:
-            scores = owner_scores(run.report)
-            return scores.mean, scores.worst, measure_of(run.report)
-        latest = self.latest_scores(run)
-        return (latest.mean, latest.worst, latest.measure) if latest else (None, None, "accuracy")
 
     def latest_scores(self, run: RunTimeline) -> VersionScores | None:
         """The newest scores of a run, also if they lack some owners. Raises ConfigError."""

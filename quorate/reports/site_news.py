@@ -14,12 +14,13 @@ from statistics import fmean
 from typing import Any
 
 from quorate.infra.disk.files import read_whole, write_whole
-from quorate.infra.terminal.formatting import counted, one_line, percent
+from quorate.infra.terminal.formatting import one_line, percent
 from quorate.reports import site_runs
-from quorate.reports.site_results import main_scores, run_scores
+from quorate.reports.site_results import run_scores
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import WEEK_S
+from quorate.schemas.scores.headline import Headline
 from quorate.schemas.site_records import SentRecord
 from quorate.workers.governance._run_files import has_reached_end
 from quorate.workers.governance.approvals import Approvals
@@ -207,21 +208,17 @@ class SiteNews:
 
 
 def _score(rows: list[dict[str, Any]]) -> str:
-    """The mean over the site's owners that have a score; empty if none has."""
-    scores = [found for found in map(main_scores, rows) if found.trained is not None]
-    scores = [found for found in scores if found.measure == scores[0].measure]
-    if not scores:
+    """The headline on this site's images; empty if there is none."""
+    headline = Headline(**rows[0]["headline"]) if rows else Headline()
+    if headline.score is None:
         return ""
-    trained = fmean(found.trained or 0.0 for found in scores)
-    before = [found.zero_shot for found in scores if found.zero_shot is not None]
-    whose = f" (mean of {counted(len(scores), 'owner')})" if len(scores) > 1 else ""
-    zero_shot = f", against {percent(fmean(before))} zero-shot" if len(before) == len(scores) else ""
-    return f": {scores[0].measure} {percent(trained)} on this site's images{whose}{zero_shot}"
+    zero_shot = "" if headline.zero_shot is None else f", against {percent(headline.zero_shot)} zero-shot"
+    return f": at this site, {headline.name} {headline}{zero_shot}"
 
 
 def _personal_score(rows: list[dict[str, Any]], *, is_used: bool) -> str:
-    """The same for the personal models. is_used: `predict` takes that of the site's only owner."""
-    scores = [found.personal for found in map(main_scores, rows) if found.personal is not None]
+    """The mean of the personal models. is_used: `predict` takes that of the site's only owner."""
+    scores = [score for row in rows if (score := row.get("auc", row)["personal"]) is not None]
     if not scores:
         return ""
     models = "personal models have" if len(scores) > 1 else "personal model has"

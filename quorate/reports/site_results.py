@@ -1,22 +1,22 @@
 """The results that a site has kept, as a table of its scores. Never loads torch."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 from rich.console import Console
 
 from quorate.infra.terminal.formatting import ago, counted, percent, print_lines, table
 from quorate.orchestrator.outcome import reviews
-from quorate.orchestrator.storage.kept_versions import (
-    early_model,
-    evaluations_up_to,
-)
+from quorate.orchestrator.storage.kept_versions import early_model, evaluations_up_to, journal
 from quorate.reports import retrieval
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.headline import headline_at
 from quorate.schemas.from_events.retrieval import mean_recalls
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.scores.class_scores import _units
+from quorate.schemas.scores.headline import Headline
 from quorate.schemas.scores.ranking import AUC, ZERO_SHOT_AUC
 from quorate.schemas.scores.retrieval import Recalls
 from quorate.schemas.scores.review import Review, ReviewCounts
@@ -33,7 +33,10 @@ def scores_here() -> list[dict[str, Any]]:
 
 
 def own_scores(results: KeptResults) -> Iterator[dict[str, Any]]:
-    """A row for each run and owner of the site, at the version that the run's name stands for. Raises ConfigError."""
+    """A row for each run and owner of the site, at the version that the run's name stands for.
+
+    Its `headline` is that of all the site's owners together. Raises ConfigError.
+    """
     for run in results.runs():
         yield from run_scores(results, run)
 
@@ -47,6 +50,7 @@ def run_scores(results: KeptResults, run: str) -> Iterator[dict[str, Any]]:
     experiment = last.setting.experiment
     facts = {"run": run, "version": last.version, "versions": last.setting.last_version, "last": last.time}
     facts |= {"early": early.model_dump(mode="json")} if (early := early_model(results, last)) else {}
+    facts |= {"headline": headline_at(Evaluations(journal(evaluations)), last.version).model_dump(mode="json")}
     facts |= _review(last.test.review if last.test else None)
     for owner in (*last.clients, *last.held_out):
         result = now.get(owner, ClientResult(client=owner))
@@ -60,26 +64,8 @@ def run_scores(results: KeptResults, run: str) -> Iterator[dict[str, Any]]:
         in_folds = {"cross_validated": True} if split and split.cross_validated and not split.test else {}
         whose = {"scored_with": "personal"} if split and last.version and _is_personal(experiment, result) else {}
         others = _aucs(result, untrained) | _recalls(result)
-        yield facts | {"owner": owner, "balanced": balanced} | scores | whose | in_folds | others
-
-
-class MainScores(NamedTuple):
-    """An owner's scores in the measure of its run, before and after the training, and with its personal model."""
-
-    measure: str
-    zero_shot: float | None
-    trained: float | None
-    personal: float | None = None
-
-
-def main_scores(row: Mapping[str, Any]) -> MainScores:
-    """Return the scores that stand for a row of `own_scores`."""
-    measure, scores = "balanced accuracy" if row["balanced"] else "accuracy", row
-    if "auc" in row:
-        measure, scores = "mean AUC", row["auc"]
-    elif "retrieval" in row:
-        measure, scores = "mean recall", _mean_recalls(Recalls(**row["retrieval"]))
-    return MainScores(measure, scores["zero_shot"], scores["joint"], scores.get("personal"))
+        tested = {"owner": owner, "images": int(result.metrics.get("examples", 0)), "balanced": balanced}
+        yield facts | tested | scores | whose | in_folds | others
 
 
 def _is_personal(experiment: Experiment, result: ClientResult) -> bool:
@@ -111,7 +97,9 @@ def _recalls(result: ClientResult) -> dict[str, Any]:
 
 
 def print_scores(rows: Sequence[dict[str, Any]], console: Console) -> None:
-    """Print the rows of `own_scores`: a table for each measure."""
+    """Print the rows of `own_scores`: the headline of each run, and a table of the owners for each measure."""
+    for run, headline in {row["run"]: Headline(**row["headline"]) for row in rows}.items():
+        print_lines(console, f"{run}: the {headline.name} at this site is {headline}.", wrap=True)
     if with_auc := [row | row["auc"] | {"balanced": False} for row in rows if "auc" in row]:
         _print_table(with_auc, "mean AUC", console)
     if others := [row for row in rows if row.keys().isdisjoint(("auc", "retrieval"))]:
@@ -144,8 +132,11 @@ def _percents(row: dict[str, Any]) -> list[str]:
 
 
 def _print_table(rows: Sequence[dict[str, Any]], measure: str, console: Console) -> None:
-    cells = [(r["run"], r["owner"], f"{r['version']}/{r['versions']}", ago(r["last"]), *_percents(r)) for r in rows]
-    head = ("run", "owner", "version", "last", "zero-shot", "alone", "joint", "personal")
+    cells = [
+        (r["run"], r["owner"], f"{r['version']}/{r['versions']}", ago(r["last"]), f"{r['images']:,}", *_percents(r))
+        for r in rows
+    ]
+    head = ("run", "owner", "version", "last", "images", "zero-shot", "alone", "joint", "personal")
     title = f"Results at this site: {measure} in % on its own test images"
     if folded := dict.fromkeys(row["run"] for row in rows if row.get("cross_validated")):
         title += f" (cross-validated for {', '.join(folded)})"

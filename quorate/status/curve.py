@@ -19,7 +19,7 @@ TICKS = 5
 
 @dataclass(frozen=True)
 class Point:
-    """The mean of a version. x counts from the left, and y from the top."""
+    """The headline of a version. x counts from the left, and y from the top."""
 
     x: float
     y: float
@@ -28,7 +28,7 @@ class Point:
 
 @dataclass(frozen=True)
 class Curve:
-    """steps: the neighbouring means that are of the same owners. Only those are joined, because a mean also moves
+    """steps: the neighbouring scores that are of the same owners. Only those are joined, because a score also moves
     when an owner is missing from it. owners: the line of each. x_ticks, y_ticks: places by version and by percent.
     """
 
@@ -41,12 +41,15 @@ class Curve:
 
 def curve_of(scores: Sequence[VersionScores], version: int) -> Curve | None:
     """Return the curve up to the run's present version; None until a trained version has scores."""
+    stated = {found.version: score.value for found in scores if (score := found.headline.score)}
+    scores = [found for found in scores if found.version in stated]
     if not scores or not scores[-1].version:
         return None
     shown = [*scores[: -1 : ceil(len(scores) / POINTS)], scores[-1]]
     names = sorted({name for found in shown for name in found.owners})
     names = names if 1 < len(names) <= OWNERS else []
-    values = [100 * value for found in shown for value in (found.owners.values() if names else [found.mean])]
+    values = [100 * stated[found.version] for found in shown]
+    values += [100 * value for found in shown for value in found.owners.values() if names]
     step = _step(max(max(values) - min(values), 5))
     low, last = step * floor(min(*values, 99) / step), max(version, scores[-1].version)
     high = max(step * ceil(max(values) / step), low + step)
@@ -54,7 +57,7 @@ def curve_of(scores: Sequence[VersionScores], version: int) -> Curve | None:
     def place(at: float, share: float) -> tuple[float, float]:
         return round(100 * at / last, 2), round(100 * (high - 100 * share) / (high - low), 2)
 
-    points = [Point(*place(found.version, found.mean), found) for found in shown]
+    points = [Point(*place(found.version, stated[found.version]), found) for found in shown]
     return Curve(
         points=points,
         steps=[(a, b) for a, b in pairwise(points) if a.scores.owners.keys() == b.scores.owners.keys()],

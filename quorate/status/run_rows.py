@@ -8,7 +8,7 @@ from quorate.infra.settings import Settings
 from quorate.infra.terminal import formatting
 from quorate.infra.terminal.formatting import one_line
 from quorate.orchestrator.monitoring.actions import Action, actions
-from quorate.orchestrator.outcome import absences, private_scores, reviews
+from quorate.orchestrator.outcome import absences, reviews
 from quorate.orchestrator.service.overview import NO_ROOM, obstacle, undecided_sites
 from quorate.orchestrator.service.spool import Job, Spool
 from quorate.orchestrator.storage.journal import read_short_names
@@ -17,42 +17,45 @@ from quorate.reports.run_catalog import RunCatalog
 from quorate.reports.short_report import scored_version
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.from_events.measure import Measure, measure_of
+from quorate.schemas.from_events.measure import measure_of, owner_scores
 from quorate.schemas.from_events.protection import protection_label
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.from_events.version_scores import VersionScores
+from quorate.schemas.scores.headline import Headline
 from quorate.schemas.waiting import COORDINATOR, WaitingEvent, held_model
 
-HEAD = ("run", "status", "version", "last", "mean", "worst", "")
+HEAD = ("run", "status", "version", "last", "score", "images", "worst", "")
+_NO_SCORE = Headline()
 
 
 @dataclass(frozen=True)
 class Row:
-    """A run, with the mean and the worst of its clients' newest scores.
+    """A run with its newest scores. mean, worst: of the owners.
 
     scored_version: the version of these scores, unless they are those of a report. left_out: whom they lack.
     doing: for whom it waits, and what its sites do.
     """
 
     run: RunTimeline
-    scores: tuple[float | None, float | None]
     remark: str
-    measure: Measure = "accuracy"
+    headline: Headline = _NO_SCORE
+    mean: float | None = None
+    worst: float | None = None
     left_out: tuple[str, ...] = ()
     scored_version: int | None = None
     doing: str = ""
 
     @property
     def is_partial(self) -> bool:
-        """Whether it has a mean that lacks some owners."""
-        return bool(self.left_out) and self.scores[0] is not None
+        """Whether it has a score that lacks some owners."""
+        return bool(self.left_out and self.headline.score)
 
     def with_scores(self, new: VersionScores | None) -> "Row":
         """Return the row with these scores, if there are any."""
         if new is None:
             return self
-        return Row(self.run, (new.mean, new.worst), self.remark, new.measure, new.left_out, new.version, self.doing)
+        return Row(self.run, self.remark, new.headline, new.mean, new.worst, new.left_out, new.version, self.doing)
 
 
 def row_of(catalog: RunCatalog, spool: Spool, name: str, to_do: list[Action], *, is_stored: bool) -> Row:
@@ -66,10 +69,10 @@ def row_of(catalog: RunCatalog, spool: Spool, name: str, to_do: list[Action], *,
     if summary.status == "unfinished" and catalog.problem:
         remark = "it may be running: a store does not answer"
     if summary.report is None:
-        return Row(summary, (None, None), remark, doing=summary.holdup).with_scores(catalog.latest_scores(summary))
-    mean, worst, measure = catalog.scores(summary)
-    row = Row(summary, (mean, worst), remark, measure, tuple(summary.report.left_out))
-    if mean is None and summary.status != "finished":  # it has ended between two evaluations
+        return Row(summary, remark, doing=summary.holdup).with_scores(catalog.latest_scores(summary))
+    owners = owner_scores(summary.report)
+    row = Row(summary, remark, summary.report.headline, owners.mean, owners.worst, tuple(summary.report.left_out))
+    if owners.mean is None and summary.status != "finished":  # it has ended between two evaluations
         with suppress(ConfigError):  # the report stands without its journal
             return row.with_scores(catalog.latest_scores(summary))
     return row
@@ -79,19 +82,26 @@ def cells(row: Row) -> tuple[str, ...]:
     """The texts of a run below HEAD."""
     run = row.run
     version = str(run.version) if run.status == "finished" else f"{run.version}/{run.versions}"
-    mean, worst = (("*" if row.is_partial else "") + formatting.percent(score) for score in row.scores)
-    if run.report and (noisy := run.report.noisy_scores):
-        mean = private_scores.interval(noisy.accuracy)
-    mean = mean if row.measure == "accuracy" else f"{row.measure} {mean}"
-    mean = mean if row.scored_version is None else f"v{row.scored_version}: {mean}"
-    return run.run, run.status, version, formatting.ago(run.last), mean, worst, row.remark
+    return run.run, run.status, version, formatting.ago(run.last), *_score_cells(row), row.remark
+
+
+def _score_cells(row: Row) -> tuple[str, str, str]:
+    headline = row.headline
+    if headline.score is None:
+        return "–", "–", "–"
+    version = "" if row.scored_version is None else f"v{row.scored_version}: "
+    measure = "" if headline.measure == "accuracy" else f"{headline.measure} "
+    mark = "*" if row.is_partial else ""
+    images = f"{'about ' if headline.is_noisy else ''}{headline.images:,}"
+    return f"{version}{measure}{mark}{headline.cell}", images, mark + formatting.percent(row.worst)
 
 
 def scores_as_json(row: Row) -> dict[str, object]:
-    """The key `scores` of `runs --json`, if the run has any."""
-    (mean, worst), version = row.scores, row.run.version if row.scored_version is None else row.scored_version
-    scores = {"version": version, "measure": row.measure, "mean": mean, "worst": worst, "left_out": row.left_out}
-    return {} if mean is None else {"scores": scores}
+    """The key `headline` of `runs --json`, and `scores` if the owners have any."""
+    version = row.run.version if row.scored_version is None else row.scored_version
+    owners = {"measure": row.headline.measure, "mean": row.mean, "worst": row.worst, "left_out": row.left_out}
+    scores = {} if row.mean is None else {"scores": {"version": version, **owners}}
+    return {"headline": row.headline.model_dump(mode="json"), **scores}
 
 
 def actions_of(rows: Iterable[Row], settings: Settings) -> list[Action]:
@@ -108,12 +118,13 @@ def footnotes(rows: list[Row]) -> Iterator[str]:
 
 def score_notes(rows: list[Row]) -> Iterator[str]:
     """The lines that explain the scores."""
+    measures = {row.headline.measure for row in rows if row.headline.score}
+    if measures:
+        yield "score: on all test images, with its 95 % interval; worst: the lowest of an owner"
     if any(row.is_partial for row in rows):
         yield "* of fewer owners"
-    if any(row.measure == "AUC" for row in rows):
-        yield "AUC: within each owner, in place of the accuracy"
-    if any(row.measure == "recall" for row in rows):
-        yield "recall: the mean at 1, 5 and 10 in both directions, among each owner's test images"
+    if "recall" in measures:
+        yield "recall: the mean at 1, 5 and 10 in both directions"
     for row in rows:
         run = row.run
         if row.scored_version is not None and (row.left_out or not row.scored_version):
@@ -123,8 +134,9 @@ def score_notes(rows: list[Row]) -> Iterator[str]:
             missing = shortened(run.report.missing, read_short_names(FOLDER / run.run))
             refusals = [one_line(said, 200) for said in absences.refusals(run.report.refusals)]
             yield f"{run.run}: {'; '.join([*refusals, *absences.sentences(missing, refusals)])}"
-        if run.report and (noisy := run.report.noisy_scores):
-            yield f"{run.run}: {private_scores.headline(noisy)}, from noisy counts"
+        if row.headline.is_noisy or row.headline.unstated == "near_copies":
+            source = " (from noisy counts)" if row.headline.is_noisy and row.headline.score else ""
+            yield f"{run.run}: the {row.headline.name} is {row.headline}{source}"
         if run.report:
             yield from (f"{run.run}: {said}" for said in reviews.warning(run.report.review, measure_of(run.report)))
 
@@ -163,9 +175,9 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
     experiment = progress.experiment.model_dump() if progress else job.submission().experiment
     run = RunTimeline.model_validate(facts | known | {"protection_label": protection_label(experiment or {})})
     if progress is None:
-        return Row(run, (None, None), remark, doing=doing)
-    scores = progress.mean, progress.worst
-    return Row(run, scores, remark, progress.measure, progress.left_out, progress.scored_version, doing)
+        return Row(run, remark, doing=doing)
+    scores = progress.headline, progress.mean, progress.worst
+    return Row(run, remark, *scores, progress.left_out, progress.scored_version, doing)
 
 
 def _remark(s: RunTimeline) -> str:

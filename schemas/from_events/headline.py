@@ -2,6 +2,7 @@
 
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.measure import measure_at
+from quorate.schemas.from_events.near_copies import near_copies_at
 from quorate.schemas.from_events.overall import noisy_counts_at, overall_at
 from quorate.schemas.from_events.ranking import mean_auc_at
 from quorate.schemas.from_events.retrieval import retrieval_at
@@ -20,7 +21,9 @@ def headline_at(evaluations: Evaluations, version: int) -> Headline:
     images = evaluations.test_images(evaluations.reported(version, "accuracy"))
     score, zero_shot = found
     units = evaluations.units(version, images)
-    return Headline(measure=measure, score=score, images=sum(images.values()), units=units, zero_shot=zero_shot)
+    headline = Headline(measure=measure, score=score, images=sum(images.values()), units=units, zero_shot=zero_shot)
+    copies = near_copies_at(evaluations, version)
+    return headline.without_score("near_copies") if copies and copies.is_inflated else headline
 
 
 def _score(evaluations: Evaluations, version: int, measure: Measure) -> tuple[Estimate, float | None] | None:
@@ -42,5 +45,6 @@ def _noisy(counts: dict[str, NoisyCounts]) -> Headline:
         units=images,
         zero_shot=scores.zero_shot.value if scores.zero_shot.is_telling else None,
         is_noisy=True,
+        noise=2 * sum(site.noise**2 for site in counts.values()),
     )
     return found if scores.accuracy.is_telling else found.without_score("noise")

@@ -7,7 +7,7 @@ from quorate.schemas.from_events._questions import Answers
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.objective import THRESHOLD
 from quorate.schemas.scores._scored import ScoresOfClass
-from quorate.schemas.scores.class_scores import ClassScores, _units, class_totals
+from quorate.schemas.scores.class_scores import ClassScores, _units, class_scores, class_totals
 from quorate.schemas.scores.intervals import Estimate, auc_interval, mean_auc_interval, share_interval
 from quorate.schemas.scores.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC, OwnerRanking, Ranking
 from quorate.schemas.scores.thresholds import Decisions
@@ -49,30 +49,34 @@ class ClassIntervals:
 
     def __init__(self, evaluations: Evaluations, version: int) -> None:
         reported = evaluations.predictions.get(version, {})
-        predictions = {owner: own for owner, own in reported.items() if owner in evaluations.clients}
-        self._classes = evaluations.class_scores(version)
-        self._images = sum(own.total for own in predictions.values())
-        self._pairs = sum(evaluations.grouped_pairs(version, owner) for owner in predictions)
-        _, taken, right = class_totals(predictions.values())
-        at_one_half = [
-            Decisions(THRESHOLD, c.images, self._others(c), right[place], taken[place] - right[place])
-            for place, c in enumerate(self._classes)
-        ]
+        self._evaluations = evaluations
+        self._version = version
+        self._predictions = {owner: own for owner, own in reported.items() if owner in evaluations.clients}
+        self._classes = class_scores(evaluations.classes, list(self._predictions.values()))
+        self._images = sum(own.total for own in self._predictions.values())
+        self._pairs = sum(evaluations.grouped_pairs(version, owner) for owner in self._predictions)
         self._has_labels = evaluations.objective == "multi_label"
-        chosen = (self._has_labels and evaluations.decisions(version)) or at_one_half
-        self._decisions = [  # the counts at one half need no histograms, which policies may withhold
-            plain if own.probability == THRESHOLD and not own.own + own.others else own
-            for own, plain in zip(chosen, at_one_half, strict=False)
-        ]
 
     def of_classes(self) -> tuple[ScoresOfClass, ...]:
         """Return them in the order of the classes. Several labels are decided by their thresholds."""
-        return tuple(map(self._of_class, self._classes, self._decisions, strict=False))
+        return tuple(map(self._of_class, self._classes, self._decisions(), strict=False))
 
     def mean_auc(self, value: float, variance: float) -> Estimate:
         """Return the mean over the labels with its interval."""
         sizes = [self._sizes(c) for c in self._classes if c.auc is not None and all(self._sizes(c))] or [(1.0, 1.0)]
         return mean_auc_interval(value, sizes, variance)
+
+    def _decisions(self) -> list[Decisions]:
+        _, taken, right = class_totals(self._predictions.values())
+        at_one_half = [
+            Decisions(THRESHOLD, c.images, self._others(c), right[place], taken[place] - right[place])
+            for place, c in enumerate(self._classes)
+        ]
+        chosen = (self._has_labels and self._evaluations.decisions(self._version)) or at_one_half
+        return [  # the counts at one half need no histograms, which policies may withhold
+            plain if own.probability == THRESHOLD and not own.own + own.others else own
+            for own, plain in zip(chosen, at_one_half, strict=False)
+        ]
 
     def _of_class(self, scores: ClassScores, decided: Decisions) -> ScoresOfClass:
         """Where sites do not say how many pairs of images in one group a score rests on, all may count."""

@@ -7,8 +7,10 @@ from statistics import fmean
 
 from quorate.schemas.base import Frozen
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.headline import headline_at
 from quorate.schemas.from_events.measure import Measure, measure_at, scores_in
 from quorate.schemas.run_records import Event
+from quorate.schemas.scores.headline import Headline
 
 
 class VersionScores(Frozen):
@@ -16,6 +18,7 @@ class VersionScores(Frozen):
 
     version: int
     measure: Measure
+    headline: Headline
     owners: dict[str, float]
     left_out: tuple[str, ...] = ()
 
@@ -36,7 +39,13 @@ def scores_of(evaluations: Evaluations, version: int) -> VersionScores | None:
     scores = {owner: scores_in(facts[owner], measure)[1] for owner in sorted(facts) if owner in evaluations.clients}
     if not (owners := {owner: score for owner, score in scores.items() if score is not None}):
         return None
-    return VersionScores(version=version, measure=measure, owners=owners, left_out=evaluations.left_out(version))
+    return VersionScores(
+        version=version,
+        measure=measure,
+        headline=headline_at(evaluations, version),
+        owners=owners,
+        left_out=evaluations.left_out(version),
+    )
 
 
 def newest_scores(evaluations: Evaluations) -> VersionScores | None:

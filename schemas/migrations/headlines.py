@@ -12,4 +12,6 @@ def with_headline(report: Report, read_journal: Callable[[], Iterable[Event]]) -
     """Return a stored report with its headline."""
     if "headline" in report.model_fields_set:
         return report
-    return report.model_copy(update={"headline": headline_at(Evaluations(read_journal()), report.version)})
+    evaluations = Evaluations(read_journal())
+    best = report.best and report.best.model_copy(update={"headline": headline_at(evaluations, report.best.version)})
+    return report.model_copy(update={"headline": headline_at(evaluations, report.version), "best": best})

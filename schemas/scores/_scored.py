@@ -149,4 +149,5 @@ class EvaluationAtSites(Frozen):
     classes: tuple[ScoresOfClass, ...] = Field(description="of the owners that report scores per class")
     without_scores: tuple[str, ...] = Field(description="sites that have refused, or have not answered in time")
     warnings: tuple[str, ...]
+    left_out: int = Field(default=0, description="images that the model has learned from, or from whose groups")
     review: Review | None = Field(default=None, exclude_if=operator.not_, description="as in the report of the run")

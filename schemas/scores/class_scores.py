@@ -12,6 +12,8 @@ from pydantic import Field, NonNegativeInt, PositiveInt, model_validator
 
 from quorate.schemas.base import Frozen, Label
 from quorate.schemas.scores.histograms import Histogram
+from quorate.schemas.scores.intervals import Estimate, share_interval
+from quorate.schemas.scores.intervals import _units as _units  # noqa: PLC0414
 
 ClassNumber = Annotated[int, Field(ge=0, lt=2**20)]
 Cell = tuple[ClassNumber, ClassNumber, PositiveInt]
@@ -111,6 +113,11 @@ class ClassScores(Frozen):
     )
     average_precision: OptionalShare = Field(default=None, description="if multi-label, 0 to 1")
     threshold: Threshold | None = Field(default=None, exclude_if=operator.not_, description="see `evaluate.thresholds`")
+
+    @property
+    def recall_interval(self) -> Estimate | None:
+        """The recall with its 95 % interval; None without images."""
+        return share_interval(round((self.recall or 0.0) * self.images), self.images, self.grouped_pairs)
 
 
 class Scores(Frozen):
@@ -225,14 +232,6 @@ def _unknown(predictions: Iterable[Predictions]) -> Counter[int]:
     for one in predictions:
         unknown.update({c: label.unknown for c, label in one.labels.items()})
     return unknown
-
-
-def _units(images: float, grouped_pairs: float) -> float:
-    """How many independent images these are worth, if those of a group are all right or all wrong (Kish).
-
-    With groups of equal size it is their number.
-    """
-    return max(min(1.0, images), images / (1 + 2 * max(0.0, grouped_pairs) / images)) if images > 0 else 0.0
 
 
 def _ratio(part: int, whole: int) -> float | None:

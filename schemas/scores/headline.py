@@ -1,5 +1,6 @@
 """The one score that stands for a model, in runs, at sites and in `evaluate`, and its wording."""
 
+import operator
 from math import ceil, floor
 from typing import Literal, Self
 
@@ -24,6 +25,11 @@ REASONS: dict[Unstated, str] = {
 
 NAMES: dict[Measure, str] = {"accuracy": "accuracy", "AUC": "mean AUC", "recall": "mean recall"}
 
+VALIDATION_SCORES = {"auc": "validation_auc", "recall": "validation_recall", "accuracy": "validation"}
+"""An owner's metrics for these measures on its validation images. The first that is known picks the best version."""
+VALIDATION_IMAGES = "validation_examples"
+"""The metric with the number of those images."""
+
 
 class Headline(Frozen):
     """The score over all test images, with their number and a 95 % interval. Shares are 0 to 1."""
@@ -35,6 +41,9 @@ class Headline(Frozen):
     zero_shot: float | None = Field(None, description="the score without training, on the same images")
     is_noisy: bool = Field(
         False, description="all figures come from noisy counts, in which a private group counts once"
+    )
+    noise: float = Field(
+        0.0, ge=0, exclude_if=operator.not_, description="variance of the noisy count of right answers"
     )
     unstated: Unstated | None = Field(None, description="why `score` is null")
 
@@ -57,14 +66,20 @@ class Headline(Frozen):
         """Return it with the number of images alone."""
         return self.model_copy(update={"score": None, "zero_shot": None, "unstated": why})
 
+    @property
+    def cell(self) -> str:
+        """The score for a table that has the number of images in a column, e.g. `88.6 % (80 to 94)`."""
+        return f"{self._percent(self.score)} ({bounds(self.score)})" if self.score else "–"
+
     def __str__(self) -> str:
         """Return e.g. `88.6 % on 88 test images (95 % interval 80 to 94)`, or `not stated, because ...`."""
         if self.score is None:
             return f"not stated, because {self.reason}"
-        images = f"{self.images:,} test image{'' if self.images == 1 else 's'}"
-        if self.is_noisy:
-            return f"about {100 * self.score.value:.0f} % on about {images} (95 % interval {bounds(self.score)})"
-        return f"{100 * self.score.value:.1f} % on {images} (95 % interval {bounds(self.score)})"
+        images = f"{'about ' if self.is_noisy else ''}{self.images:,} test image{'' if self.images == 1 else 's'}"
+        return f"{self._percent(self.score)} on {images} (95 % interval {bounds(self.score)})"
+
+    def _percent(self, score: Estimate) -> str:
+        return f"about {100 * score.value:.0f} %" if self.is_noisy else f"{100 * score.value:.1f} %"
 
 
 def bounds(score: Estimate) -> str:

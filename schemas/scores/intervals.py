@@ -9,7 +9,6 @@ from math import sqrt
 from statistics import NormalDist, harmonic_mean
 
 from quorate.schemas.base import Frozen
-from quorate.schemas.scores.class_scores import _units
 
 LEVEL = 0.95
 Z = NormalDist().inv_cdf((1 + LEVEL) / 2)
@@ -21,6 +20,14 @@ class Estimate(Frozen):
     value: float
     low: float
     high: float
+
+
+def _units(images: float, grouped_pairs: float) -> float:
+    """Return how many independent images these are worth, if those of a group are all right or all wrong (Kish).
+
+    With groups of equal size it is their number.
+    """
+    return max(min(1.0, images), images / (1 + 2 * max(0.0, grouped_pairs) / images)) if images > 0 else 0.0
 
 
 def wilson(right: float, of: float, level: float = LEVEL) -> tuple[float, float]:

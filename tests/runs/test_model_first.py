@@ -254,10 +254,10 @@ def test_a_run_in_one_process_can_be_used_while_it_fits_the_own_models(
         stopped = command("run", "toy.yaml", "--name", "r")
     said = stopped.stderr
     assert stopped.exit_code == 130, stopped.exception
-    assert "version 1: accuracy mean" in said and "1: ready to use, as in `quorate predict r@1 " in said
+    assert "version 1: accuracy " in said and "1: ready to use, as in `quorate predict r@1 " in said
     assert not Path("runs/r").exists()  # a script may be waiting for that folder
     so_far = " ".join(command("report", "r").stdout.split())
-    accuracy = re.search(r"version 1: accuracy mean (\S+)", said)[1]
+    accuracy = re.search(r"version 1: accuracy ([\d.]+ % on \d+ test images)", said)[1]
     assert "r@1 is ready to use" in so_far and f"The latest accuracy is {accuracy}" in so_far
     early = command("predict", "r@1", str(images / "east"), "--json")
     assert command("export", "r", "--to", "exported").exit_code == early.exit_code == 0

@@ -3,7 +3,7 @@
 import io
 import json
 from collections.abc import Callable
-from math import inf
+from math import ceil, floor, inf
 from pathlib import Path
 from statistics import fmean
 from typing import Any
@@ -34,6 +34,7 @@ from quorate.schemas.errors import BlobUnavailable, StoreUnavailable
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.run_records import Event
+from quorate.schemas.scores.intervals import wilson
 from quorate.status import run_rows
 from quorate.status.live_page import render
 from quorate.status.snapshot import Snapshots
@@ -92,15 +93,22 @@ def test_every_monitor_has_the_newest_scores_with_their_version_and_whom_they_la
     scores = Evaluations(seen).at(6).clients
     assert list(scores) == ["east", "north"]
     mean = sum(scores.values()) / 2
-    shown = f"{100 * mean:.1f} %"
+    images = {owner: Evaluations(seen).examples[owner] for owner in scores}
+    total = round(sum(images.values()))
+    shown = f"{100 * sum(scores[owner] * images[owner] for owner in scores) / total:.1f} %"
+    low, high = wilson(sum(round(scores[owner] * images[owner]) for owner in scores), total)
+    bounds = f"{floor(100 * low)} to {ceil(round(100 * high, 6))}"
+    headline = f"{shown} on {total} test images (95 % interval {bounds})"
 
     table = CliRunner().invoke(runs).output
-    assert f"v6: *{shown}" in table and "r: the scores are of version 6, not counting south" in table
+    assert f"v6: *{shown} ({bounds})" in table and "r: the scores are of version 6, not counting south" in table
     (listed,) = json.loads(CliRunner().invoke(runs, ["--json"]).stdout)
     whose = {"version": 6, "measure": "accuracy", "left_out": ["south"]}
     assert listed["scores"] == whose | {"mean": mean, "worst": min(scores.values())}
-    assert f"{shown} in version 6, not counting south" in " ".join(CliRunner().invoke(report, ["r"]).output.split())
-    assert f"{shown} <small>in version 6, not counting south" in page_of(Snapshots(settings()))
+    so_far = " ".join(CliRunner().invoke(report, ["r"]).output.split())
+    assert f"{headline} in version 6, not counting south" in so_far
+    page = page_of(Snapshots(settings()))
+    assert f"{shown} ({bounds}) <small>on {total} test images in version 6, not counting south" in page
 
     (job := Spool().job("r")).submit(Submission(), is_first=True)
     metrics, display = Metrics("r", made, 20), ProgressDisplay(made, "r", Console(file=io.StringIO(), width=200), 20)
@@ -108,8 +116,8 @@ def test_every_monitor_has_the_newest_scores_with_their_version_and_whom_they_la
         for event in seen:
             watch(event)
     submitted = run_rows.row_of(RunCatalog(settings()), Spool(), "r", [], is_stored=True)
-    assert f"v6: *{shown}" in run_rows.cells(submitted)
-    line = f"mean {shown}, worst {100 * min(scores.values()):.1f} %, not counting south"
+    assert (f"v6: *{shown} ({bounds})", str(total)) == run_rows.cells(submitted)[4:6]
+    line = f"{headline}, worst owner {100 * min(scores.values()):.1f} %, not counting south"
     assert f"version 6: accuracy {line}" in display.console.file.getvalue()
     assert display.scores.status() == f"accuracy of version 6: {line}"
     value = metrics.registry.get_sample_value

@@ -1,6 +1,7 @@
 """Owners whose images are few or broken: the run goes on with what there is, and says what it did without."""
 
 import io
+import re
 from pathlib import Path
 
 from rich.console import Console
@@ -41,7 +42,7 @@ def test_a_client_without_test_images_trains_and_its_accuracy_is_null(tmp_path: 
     assert outcome.report.accuracy.mean == outcome.report.accuracy.worst == final["many-0"]
     told = _told(asked, outcome.events)
     assert "no test images, accuracy unknown: one\n" in told
-    assert "version 2: accuracy mean" in told and "nan" not in told
+    assert re.search(r"version 2: accuracy [\d.]+ % on \d+ test image", told) and "nan" not in told
 
 
 def test_a_client_without_training_images_is_not_asked(tmp_path: Path) -> None:

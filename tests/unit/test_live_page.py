@@ -4,6 +4,7 @@ import re
 import threading
 from dataclasses import replace
 from pathlib import Path
+from statistics import fmean
 from unittest.mock import Mock
 
 import pytest
@@ -17,6 +18,8 @@ from quorate.orchestrator.storage import keys
 from quorate.reports.timeline import without_delayed
 from quorate.schemas.from_events.timeline import LateUpdate, MissingUpdate, Resending, RunTimeline, TimelineRound
 from quorate.schemas.from_events.version_scores import VersionScores
+from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.intervals import share_of
 from quorate.schemas.waiting import Trouble, WaitingEvent
 from quorate.status import grid, snapshot
 from quorate.status.curve import POINTS, curve_of
@@ -40,8 +43,12 @@ def states_of_b(run: RunTimeline) -> list[str]:
     return [cell.state for cell in grid_of(run).rows[1].cells]
 
 
+def headline_of(accuracy: float) -> Headline:
+    return Headline(score=share_of(accuracy, 20), images=20, units=20)
+
+
 def snapshot_of(run: RunTimeline, **more) -> Snapshot:
-    row = Row(run, (0.5, 0.25), "")
+    row = Row(run, "", headline_of(0.5), 0.4, 0.25)
     return Snapshot(at=NOW, rows=[row], details=[Detail(row, run, grid_of(run))], stored=frozenset({run.run}), **more)
 
 
@@ -145,15 +152,21 @@ def test_an_accuracy_names_its_version_and_whom_it_lacks(
     scored: int, left_out: tuple, said: str, is_grey: bool
 ) -> None:
     run = run_of({"counted": ["a"]}, {"counted": ["a"]}, {})
-    row = Row(run, (0.5, 0.25), "", left_out=left_out, scored_version=scored)
+    row = Row(run, "", headline_of(0.5), 0.4, 0.25, left_out=left_out, scored_version=scored)
     page = render(replace(snapshot_of(run), rows=[row], details=[Detail(row, run, grid_of(run))]), NOW)
-    assert f"50.0 % <small>{said}" in page and f"<td>v{scored}: " in page
+    assert f"50.0 % (29 to 71) <small>on 20 test images {said}" in page and f"<td>v{scored}: " in page
     assert ('class="doubtful"' in page) == is_grey
 
 
 def scores_by_version(*owners: dict[str, float]) -> tuple[VersionScores, ...]:
     return tuple(
-        VersionScores(version=version, measure="accuracy", owners=own, left_out=tuple({"a", "b"} - own.keys()))
+        VersionScores(
+            version=version,
+            measure="accuracy",
+            headline=headline_of(fmean(own.values())),
+            owners=own,
+            left_out=tuple({"a", "b"} - own.keys()),
+        )
         for version, own in enumerate(owners)
     )
 
@@ -165,7 +178,10 @@ def test_the_curve_joins_only_means_of_the_same_owners() -> None:
     assert [(point.x, point.y) for point in curve.points] == [(0, 75), (20, 65), (40, 50), (60, 0), (80, 40)]
     assert curve.owners["b"] == [(0, 100), (20, 80), (80, 80)]
     page = render(snapshot_of(run_of({}, {"counted": ["a"]}, scores=scores)), NOW)
-    assert page.count('<circle class="partial"') == 2 and "version 2: 50.0 %, not counting b" in page
+    assert (
+        page.count('<circle class="partial"') == 2
+        and "version 2: 50.0 % on 20 test images (95 % interval 29 to 71), not counting b" in page
+    )
 
 
 @pytest.mark.parametrize("score", [0.0, 0.5, 1.0])

@@ -50,8 +50,8 @@ def _event(event: str, at: float, version: int, client: str | None = None, /, **
 RUN = [
     _event("started", 5.0, 0),
     _event("described", 5.0, 0, **DESCRIBED),
-    _event("evaluated", 5.0, 0, "ann", accuracy=0.5),
-    _event("evaluated", 5.0, 0, "bob", accuracy=0.3),
+    _event("evaluated", 5.0, 0, "ann", accuracy=0.5, examples=30),
+    _event("evaluated", 5.0, 0, "bob", accuracy=0.3, examples=10),
     _event("asked", 6.0, 0, "ann", task="v0-ann-0"),
     _event("accepted", 7.0, 0, "ann", task="v0-ann-0"),
     _event("rejected", 7.0, 0, "bob", reason="not finite", detail="w"),
@@ -88,7 +88,7 @@ def test_in_a_verbose_log_each_version_and_each_problem_is_a_plain_line() -> Non
         "run demo: fedclip on tests.support.toys:ToyBackbone, seed 0",
         "asking elsewhere what data they have",
         "2 owners with 15 images, 2 classes; held out: sketch",  # 6+2+2 and 3+1+1
-        "v0   accuracy mean 40.0 %, worst 30.0 %",
+        "v0   accuracy 45.0 % on 40 test images (95 % interval 30 to 61), worst owner 30.0 %",  # 15 + 3 are right
         "v1   rejected bob: not finite (w)",
         "v1   1 update at the deadline, asking again",
         "v1     6 counted (1 late)  t=4.5 s  without bob",
@@ -138,7 +138,7 @@ def test_on_a_terminal_a_panel_shows_versions_quorum_and_accuracy() -> None:
     text = panel.get()
     assert "run demo" in text and "0/4" in text and "1/2" in text  # quorum 6, but only 2 clients
     assert "updates: 0 late, 1 rejected, 0 lost" in text
-    assert "accuracy of version 0: mean 40.0 %, worst 30.0 %" in text
+    assert "accuracy of version 0: 45.0 % on 40 test images" in text
     assert all(cell_len(line) <= 80 for line in text.splitlines())
 
 
@@ -322,12 +322,12 @@ def test_a_new_run_goes_on_from_nowhere() -> None:
 
 def test_whoever_takes_a_run_up_knows_how_long_it_has_been_running_and_who_trains() -> None:
     closed = _event("closed", 65.0, 8, counted=6, late=0, without=[])
-    scores = [_event("evaluated", 66.0, 8, who, accuracy=a) for who, a in (("ann", 0.5), ("bob", 0.25))]
+    scores = [_event("evaluated", 66.0, 8, who, accuracy=a, examples=4) for who, a in (("ann", 0.5), ("bob", 0.25))]
     lines = _lines(*RUN[:2], _event("loaded", 5.0, 7, open={}, accepted=[]), closed, *scores)
     assert lines[3:] == [
         "v7   resuming from this version",
         "v8     6 counted (0 late)  t=60.0 s",
-        "v8   accuracy mean 37.5 %, worst 25.0 %",
+        "v8   accuracy 37.5 % on 8 test images (95 % interval 13 to 70), worst owner 25.0 %",
     ]
 
 

@@ -9,10 +9,10 @@ import torch
 
 from benchmarks import false_claims
 from quorate.learning.linear.own_model import image_weights
-from quorate.orchestrator.outcome.confidence_intervals import _grouped_wilson, wilson
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.scores._paired import difference, of_folds
 from quorate.schemas.scores.benefit import Baselines
+from quorate.schemas.scores.intervals import share_interval, wilson
 from quorate.workers.scoring import owner_scores
 from quorate.workers.scoring._pairing import grouped_pairs, paired
 
@@ -90,7 +90,8 @@ def test_more_frames_of_the_same_patients_change_no_interval():
         # The models differ on 3 of 5 patients, and two more are added: sqrt(3 + 2) / 5.
         assert difference([pair], z=1).margin == pytest.approx(5**0.5 / 5)
         assert (pair.before, pair.after) == (0.4, 0.6)
-    assert _grouped_wilson(0.6, 125, grouped_pairs(frames[2])) == pytest.approx(wilson(3, 5))
+    found = share_interval(75, 125, grouped_pairs(frames[2]))
+    assert (found.low, found.high) == pytest.approx(wilson(3, 5))
 
 
 def cross_validated(draw, patients, most_frames):

@@ -24,6 +24,7 @@ from quorate.schemas.messages import ClientResult
 from quorate.schemas.objective import PRESENT, UNKNOWN
 from quorate.schemas.scores._paired import BY_AUC, FOLD_FACTOR, Asked, Paired, of_folds
 from quorate.schemas.scores.class_scores import Predictions
+from quorate.schemas.scores.headline import VALIDATION_IMAGES, VALIDATION_SCORES
 from quorate.schemas.scores.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC
 from quorate.schemas.scores.retrieval import ReportedRecalls
 from quorate.workers.scoring._pairing import grouped_pairs, paired
@@ -171,7 +172,7 @@ class Evaluation:
     def mean_auc(self, model: Scored | None) -> MeanAuc | None:
         """That of a model on the test images; None unless they have several labels, and one can be ranked."""
         y = self.test.y
-        if model is None or y.dim() == 1 or y.is_floating_point() or not len(y):
+        if model is None or not _has_labels(y) or not len(y):
             return None
         folds = torch.arange(len(self.tests)).repeat_interleave(torch.tensor([len(t.test.y) for t in self.tests]))
         return mean_auc(log_odds(model.logits), y, self.test.unit_numbers, folds)
@@ -196,7 +197,20 @@ class Evaluation:
         images = {"examples": float(len(tail)), "tail_examples": float(tail.sum())}
         if pairs := grouped_pairs(self.test.unit_numbers):
             images["grouped_pairs"] = float(pairs)
-        return {name: float(values.mean()) for name, values in right.items()} | images | self._ranking()
+        accuracies = {name: float(values.mean()) for name, values in right.items()}
+        return accuracies | images | self._ranking() | self._for_best_version()
+
+    def _for_best_version(self) -> dict[str, float]:
+        """The number of validation images, and their mean recall or mean AUC if they have one."""
+        val = self._validation
+        if not len(val.y):
+            return {}
+        found = {VALIDATION_IMAGES: float(len(val.y))}
+        if val.captions:
+            found[VALIDATION_SCORES["recall"]] = float(val.hits[:, -1].mean())
+        elif _has_labels(val.y) and (ranked := mean_auc(log_odds(val.logits), val.y, val.unit_numbers)):
+            found[VALIDATION_SCORES["auc"]] = round(ranked.value, 9)
+        return found
 
     def _ranking(self) -> dict[str, float]:
         if (ranked := self.mean_auc(self.test)) is None:
@@ -269,6 +283,11 @@ def joined(parts: Sequence[Scored | None]) -> Scored | None:
     units = torch.cat([p.unit_numbers + start for p, start in zip(filled, starts, strict=False)])
     captions = filled[0].captions and Captions.concatenate([p.captions for p in filled if p.captions])
     return Scored(torch.cat([p.logits for p in filled]), torch.cat([p.y for p in filled]), units, captions=captions)
+
+
+def _has_labels(y: torch.Tensor) -> bool:
+    """Whether each image has several labels, and not a class or captions."""
+    return y.dim() > 1 and not y.is_floating_point()
 
 
 def _is_rare(test: torch.Tensor, train: torch.Tensor) -> torch.Tensor:

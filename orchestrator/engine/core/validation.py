@@ -3,12 +3,13 @@
 Pure functions of the record that each commit stores. Evaluations may end in any order; versions are judged in theirs.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 
 from quorate.schemas.causes import Reason, Stop
 from quorate.schemas.experiment import Evaluate
 from quorate.schemas.run_records import Candidate, Validation
 from quorate.schemas.scores.class_scores import Predictions
+from quorate.schemas.scores.headline import VALIDATION_IMAGES, VALIDATION_SCORES
 
 
 def begin(validation: Validation, candidate: Candidate) -> Validation:
@@ -22,10 +23,26 @@ def add(validation: Validation, version: int, site: str, accuracy: float) -> Val
     """With the accuracy of one more client. It comes too late if the version is judged already."""
 
     def added(candidate: Candidate) -> Candidate:
-        clients, total = candidate.sites.get(site, (0, 0.0))
-        return candidate.model_copy(update={"sites": candidate.sites | {site: (clients + 1, total + accuracy)}})
+        return candidate.model_copy(update={"sites": _counted(candidate.sites, site, accuracy, 1)})
 
     return _changed(validation, version, added)
+
+
+def add_by_images(validation: Validation, version: int, site: str, metrics: Mapping[str, float]) -> Validation:
+    """With the scores of one more client, which count once for each of its validation images."""
+    images = int(min(metrics.get(VALIDATION_IMAGES, 0), 2**32))
+    scores = {name: metrics[metric] for name, metric in VALIDATION_SCORES.items() if metric in metrics and images > 0}
+
+    def added(candidate: Candidate) -> Candidate:
+        sums = {name: _counted(candidate.by_images.get(name, {}), site, own, images) for name, own in scores.items()}
+        return candidate.model_copy(update={"by_images": candidate.by_images | sums})
+
+    return _changed(validation, version, added)
+
+
+def _counted(sums: dict[str, tuple[int, float]], site: str, score: float, times: int) -> dict[str, tuple[int, float]]:
+    count, total = sums.get(site, (0, 0.0))
+    return sums | {site: (count + times, total + times * score)}
 
 
 def add_predictions(validation: Validation, version: int, site: str, counts: Predictions, score: str) -> Validation:
@@ -60,12 +77,11 @@ def judge(validation: Validation, awaited: Collection[int]) -> Validation:
 
 def _is_better(candidate: Candidate, best: Candidate) -> bool:
     """Compared at the sites that have evaluated both, so that a hard site cannot help a version by its silence."""
-    common = sorted(candidate.sites.keys() & best.sites.keys())
-    return not common or candidate.value(common) > best.value(common)
+    return candidate.sites.keys().isdisjoint(best.sites) or candidate.value(best) > best.value(candidate)
 
 
 def why_stop(validation: Validation, spec: Evaluate) -> Reason | None:
     """Why the run should stop early; None if it should not."""
     if spec.patience is None or validation.best is None or validation.since_best < spec.patience:
         return None
-    return Stop.NO_IMPROVEMENT.reason(spec.score, validation.best.version)
+    return Stop.NO_IMPROVEMENT.reason(validation.best.measure, validation.best.version)

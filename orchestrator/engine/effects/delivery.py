@@ -18,6 +18,7 @@ from quorate.orchestrator.engine.effects.registration import sites_joined_later
 from quorate.orchestrator.engine.effects.update_checks import _impossible_doubt, implausible
 from quorate.schemas.events import EARLY
 from quorate.schemas.from_events.evaluations import Evaluations, mean
+from quorate.schemas.from_events.headline import headline_at
 from quorate.schemas.from_events.measure import measured
 from quorate.schemas.messages import ClientResult, Manifest
 from quorate.schemas.run_records import Event, OpenTask
@@ -103,9 +104,11 @@ class Delivery:
     def _announcement(self, events: list[Event], now: float) -> Event:
         version = self.state.version
         owners = sites_joined_later((), self.state.commit)
-        measure, evaluations = measured(Evaluations([*owners, *events]), version)
+        known = Evaluations([*owners, *events])
+        headline = headline_at(known, version).model_dump(mode="json")
+        measure, evaluations = measured(known, version)
         scores = evaluations.at(version).clients.values()
-        facts = {"measure": measure, "mean": mean(scores), "worst": min(scores, default=None)}
+        facts = {"headline": headline, "measure": measure, "mean": mean(scores), "worst": min(scores, default=None)}
         lacking: dict[str, Any] = {"left_out": names} if (names := evaluations.left_out(version)) else {}
         lacking |= {"expected": tuple(sorted(expected))} if (expected := self.state.expected_sites()) else {}
         return Event(event="delivered", at=now, wall=time.time(), version=version, facts=facts | lacking)

@@ -17,6 +17,7 @@ from quorate.schemas.causes import Rejection
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError
 from quorate.schemas.messages import OWN, BlobRef, ClientResult, Description, Rejected, Split
 from quorate.schemas.run_records import OpenTask
+from quorate.schemas.scores.headline import VALIDATION_SCORES
 from quorate.schemas.scores.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC
 from quorate.schemas.zero_shot_share import ACCURACIES
 
@@ -77,8 +78,9 @@ def mismatch_with_task(result: ClientResult, task: OpenTask, run: str) -> Reject
 
 def implausible(result: ClientResult) -> str:
     """Why the scores of an evaluation cannot be true; empty if they can."""
-    shares = ("accuracy", "zero_shot", "tail", "tail_zero_shot", "validation", AUC, AUC_VARIANCE, ZERO_SHOT_AUC)
-    wrong = [name for name in (*shares, *ACCURACIES) if not 0 <= result.metrics.get(name, 0) <= 1]
+    shares = ("accuracy", "zero_shot", "tail", "tail_zero_shot", AUC, AUC_VARIANCE, ZERO_SHOT_AUC)
+    names = (*shares, *VALIDATION_SCORES.values(), *ACCURACIES)
+    wrong = [name for name in names if not 0 <= result.metrics.get(name, 0) <= 1]
     if wrong:
         return f"{wrong[0]} is not between 0 and 1"
     images = {p.total for p in (result.predictions, result.zero_shot_predictions, result.personal_predictions) if p}

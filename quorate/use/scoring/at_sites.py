@@ -74,6 +74,7 @@ def scores_of(report: Report, events: Sequence[Event]) -> EvaluationAtSites:
         classes=ClassIntervals(known, 0).of_classes(),
         without_scores=tuple(sorted(sites.keys() - {assigned(sites, owner) for owner in counts})),
         warnings=report.warnings,
+        left_out=report.trust.left_out if report.trust else 0,
         review=report.review,
     )
 

@@ -1,8 +1,6 @@
-"""95 % intervals that count patients. None shrinks to a point at 100 %, as a bootstrap would.
+"""Counts answers and their patients, for the intervals of `schemas.scores.intervals` that runs use too.
 
 units: for each image a number that it shares with its group and its copies. Units are independent; images are not.
-
-They are conservative if a patient's images vary much, and are not corrected for multiple comparisons.
 """
 
 from statistics import NormalDist, fmean, harmonic_mean
@@ -14,17 +12,15 @@ import torch
 from quorate.data.images import Indices
 from quorate.data.label_matrix import LabelMatrix
 from quorate.schemas.objective import ABSENT, PRESENT, UNKNOWN
-from quorate.schemas.scores._paired import Paired, difference, quantile
-from quorate.schemas.scores._scored import Estimate, Gain
+from quorate.schemas.scores._paired import Paired, difference
+from quorate.schemas.scores._scored import Gain
 from quorate.schemas.scores.class_scores import _units
-from quorate.schemas.scores.intervals import LEVEL, auc_interval, wilson
+from quorate.schemas.scores.intervals import Estimate, Z, mean_auc_interval, share_of
 from quorate.workers.scoring._pairing import paired
 from quorate.workers.scoring.ranking import MeanAuc, mean_auc, paired_auc
 
 Mask = npt.NDArray[np.bool_]
 Numbers = npt.NDArray[np.float64]
-
-Z = quantile(1 - LEVEL, intervals=1)
 
 
 def independent(units: Indices) -> float:
@@ -41,12 +37,13 @@ def share_or_none(hits: Mask, units: Indices, weights: Numbers | None = None) ->
 def share(hits: Mask, units: Indices, weights: Numbers | None = None) -> Estimate:
     """The share of hits among at least one image, with Wilson's interval.
 
-    The number of trials is Kish's: it assumes that the images of a unit are all hits or all misses. It is lowered
-    further if the units differ more than that allows, which weights can cause.
+    With weights, the number of trials is lowered further if the units differ more than Kish's number allows.
     """
     value = float(np.average(hits, weights=weights))
-    parts = np.full(len(hits), 1 / len(hits)) if weights is None else weights / weights.sum()
-    return _wilson(value, 1 / _sum_of_squares(parts, units), _sum_of_squares(parts * (hits - value), units))
+    if weights is None:
+        return share_of(value, independent(units))
+    parts = weights / weights.sum()
+    return share_of(value, 1 / _sum_of_squares(parts, units), _sum_of_squares(parts * (hits - value), units))
 
 
 def auc(y: LabelMatrix, probabilities: Numbers, units: Indices) -> Estimate | None:
@@ -57,8 +54,8 @@ def auc(y: LabelMatrix, probabilities: Numbers, units: Indices) -> Estimate | No
     """
     if (found := _mean_auc(y, probabilities, units)) is None:
         return None
-    m, n = (_trials(y[:, _is_ranked(y)] == side, units) for side in (PRESENT, ABSENT))
-    return auc_interval(min(1.0, round(found.value, 14)), m, n, found.variance)
+    sizes = [(independent(units[own == PRESENT]), independent(units[own == ABSENT])) for own in y[:, _is_ranked(y)].T]
+    return mean_auc_interval(min(1.0, round(found.value, 14)), sizes, found.variance)
 
 
 def average_precision(y: LabelMatrix, probabilities: Numbers, units: Indices) -> Estimate | None:
@@ -71,8 +68,9 @@ def average_precision(y: LabelMatrix, probabilities: Numbers, units: Indices) ->
     if not len(ranked := np.flatnonzero(_is_ranked(y))):
         return None
     values, unbiased, influences = zip(*(_precision(y[:, k], probabilities[:, k]) for k in ranked), strict=True)
-    spread = _trials(y[:, ranked] == PRESENT, units), _sum_of_squares(np.mean(influences, axis=0), units)
-    found, lower = _wilson(fmean(values), *spread), _wilson(fmean(unbiased), *spread)
+    trials = len(ranked) * harmonic_mean([independent(units[y[:, k] == PRESENT]) for k in ranked])
+    variance = _sum_of_squares(np.mean(influences, axis=0), units)
+    found, lower = (share_of(fmean(own), trials, variance) for own in (values, unbiased))
     return found.model_copy(update={"low": min(found.low, lower.low)})
 
 
@@ -80,34 +78,21 @@ def gain(right: Mask, other: Mask, units: Indices) -> Gain:
     """The difference of two accuracies on the same images, by the test that the verdict of a run uses."""
     numbers = torch.from_numpy(np.unique(units, return_inverse=True)[1])
     pair = paired(torch.from_numpy(other), torch.from_numpy(right), numbers)
-    accuracy, p = _tested(float(right.mean() - other.mean()), pair)
+    accuracy, p = tested(float(right.mean() - other.mean()), pair)
     return Gain(accuracy=accuracy, p=p, only_model=int((right & ~other).sum()), only_other=int((other & ~right).sum()))
 
 
 def auc_gain(y: LabelMatrix, probabilities: Numbers, other: Numbers, units: Indices) -> tuple[Estimate, float] | None:
     """The difference of two mean AUCs on the same images and labels, and its two-sided p."""
     after, before = (_mean_auc(y, own, units) for own in (probabilities, other))
-    return _tested(after.value - before.value, paired_auc(before, after)) if before and after else None
+    return tested(after.value - before.value, paired_auc(before, after)) if before and after else None
 
 
-def _tested(value: float, pair: Paired) -> tuple[Estimate, float]:
+def tested(value: float, pair: Paired) -> tuple[Estimate, float]:
+    """The difference of two models on the same images with its interval, and its two-sided p."""
     error = difference([pair], z=1.0).margin or 1.0
     estimate = Estimate(value=value, low=max(-1.0, value - Z * error), high=min(1.0, value + Z * error))
     return estimate, 2 * NormalDist().cdf(-abs(value) / error)
-
-
-def _wilson(value: float, trials: float, variance: float) -> Estimate:
-    """Wilson's interval, with fewer trials if the variance demands it."""
-    if 0 < value < 1 and variance:
-        trials = min(trials, value * (1 - value) / variance)
-    low, high = wilson(value * trials, trials)
-    return Estimate(value=value, low=min(low, value), high=max(high, value))
-
-
-def _trials(chosen: Mask, units: Indices) -> float:
-    """How many independent images the mean of K independent shares is worth. chosen: the images of each, (N, K)."""
-    sizes = [int(own.sum()) ** 2 / _sum_of_squares(own.astype(float), units) for own in chosen.T]
-    return len(sizes) * harmonic_mean(sizes)
 
 
 def _sum_of_squares(values: Numbers, units: Indices) -> float:

@@ -4,7 +4,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
 from pathlib import Path
-from statistics import NormalDist
 
 import torch
 
@@ -15,8 +14,6 @@ from quorate.learning.inference.classifier import Classifier, Unreadable, readab
 from quorate.learning.inference.embedder import zero_shot_of
 from quorate.reports.retrieval import too_long
 from quorate.schemas.from_events.retrieval import mean_recalls
-from quorate.schemas.scores._paired import difference
-from quorate.schemas.scores._scored import Estimate
 from quorate.schemas.scores.class_scores import _units
 from quorate.schemas.scores.headline import Headline
 from quorate.schemas.scores.retrieval import Recalls
@@ -24,13 +21,11 @@ from quorate.schemas.scores.retrieval_evaluation import RecallGain, RetrievalEva
 from quorate.use.labelled.source import Labelled
 from quorate.use.open_model import Opened
 from quorate.use.scoring.columns import split_by
-from quorate.use.scoring.intervals import Mask
+from quorate.use.scoring.intervals import Mask, tested
 from quorate.use.scoring.learned import seen_by
 from quorate.workers.scoring._pairing import grouped_pairs, paired
 from quorate.workers.scoring.owner_scores import Scored
 from quorate.workers.scoring.recalls import searched
-
-NORMAL = NormalDist()
 
 Places = Sequence[int]
 
@@ -98,11 +93,9 @@ def _headline(recalls: Recalls, searched: Scored) -> Headline:
 
 def _gain(model: Scored, other: Scored, places: Places) -> RecallGain:
     after, before = _among(model, places), _among(other, places)
-    z = NORMAL.inv_cdf(0.975)
-    found = difference([paired(before.hits[:, -1], after.hits[:, -1], after.unit_numbers)], z)
-    assert found.margin, "`difference` keeps it above zero"
-    mean = Estimate(value=found.gain, low=max(-1, found.gain - found.margin), high=min(1, found.gain + found.margin))
-    return RecallGain(images=len(after.y), mean=mean, p=2 * NORMAL.cdf(-z * abs(found.gain) / found.margin))
+    pair = paired(before.hits[:, -1], after.hits[:, -1], after.unit_numbers)
+    mean, p = tested(round(pair.after - pair.before, 6), pair)
+    return RecallGain(images=len(after.y), mean=mean, p=p)
 
 
 def _scored(

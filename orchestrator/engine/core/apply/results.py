@@ -157,6 +157,7 @@ def add_scores(state: RunState, scored: facts.Scored) -> list[JournalEntry]:
     score = state.rules.experiment.evaluate.score
     if (accuracy := result.metrics.get("validation")) is not None:
         state.validation = validation.add(state.validation, version, site, accuracy)
+        state.validation = validation.add_by_images(state.validation, version, site, result.metrics)
     if score != "accuracy" and (counts := result.validation_predictions):
         state.validation = validation.add_predictions(state.validation, version, site, counts, score)
     if result.own_model:
