@@ -71,15 +71,6 @@ def headline(report: Report) -> tuple[float | None, float | None]:
     return (report.ranking.zero_shot, report.ranking.auc.value) if report.ranking else report.accuracy.change()
 
 
-def _against_zero_shot(report: Report) -> tuple[float | None, float | None, float]:
-    """The scores without training and with it, and their independent images; 0 if these are unknown."""
-    if (overall := report.overall) is None:
-        return *headline(report), sum(c.images for c in report.classes)
-    if overall.is_mean_noisy:
-        return overall.zero_shot, overall.accuracy.value, overall.units_of_all
-    return *headline(report), overall.units_of_mean
-
-
 def _chance(report: Report, before: float, after: float, units: float) -> float:
     """About two standard errors of the difference."""
     if report.ranking:
@@ -92,7 +83,10 @@ def _chance(report: Report, before: float, after: float, units: float) -> float:
 
 
 def _worse_than_untrained(report: Report) -> Iterator[str]:
-    before, after, units = _against_zero_shot(report)
+    before, after = report.headline.zero_shot, report.headline.value
+    if report.headline.is_noisy:  # `private_scores` compares these
+        return
+    units = report.headline.units
     if before is None or after is None or before - after <= max(_NOTABLE, _chance(report, before, after, units)):
         return
     if report.trust and report.trust.contradictions:
@@ -260,7 +254,7 @@ def _commonest_class(report: Report) -> Iterator[str]:
     if images and report.confusion and not (benefit and benefit.balanced):
         commonest = max(report.classes, key=lambda c: c.images)
         right = sum(count for true, predicted, count in report.confusion if true == predicted)
-        units = report.overall.units_of_all if report.overall else images
+        units = report.headline.units or images
         if right <= commonest.images and _can_be_beaten(commonest.images / images, units):
             share = percent(commonest.images / images)
             models = "the joint model is" if report.scored_with == "joint" else "the owners' models are"

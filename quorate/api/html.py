@@ -5,11 +5,8 @@ from html import escape
 from typing import Any
 
 from quorate.infra.terminal.formatting import percent, plain
-from quorate.orchestrator.outcome._sentences import headline
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.orchestrator.outcome.reviews import after_review
-from quorate.reports import _sections
-from quorate.schemas.from_events.measure import measure_of, owner_scores
 from quorate.schemas.report import Report
 
 MOST = 40
@@ -37,17 +34,6 @@ def table(rows: Sequence[Mapping[str, Any]], columns: Iterable[str]) -> str:
     return _of_cells((_HEADINGS.get(name, name.replace("_", "-")) for name in names), cells) + more
 
 
-def _verdict(report: Report) -> str:
-    """The warnings of a run, and the sections of its report without their long tables."""
-    parts = [paragraph(line) for line in _sections.warnings(report, MOST)]
-    for section in _sections.sections(report):
-        if rows := section.table:
-            parts += [paragraph(rows.title)] if rows.title else []
-            parts.append(_of_cells(rows.head, rows.all))
-        parts += map(paragraph, section.sentences)
-    return "".join(parts)
-
-
 def _of_cells(head: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
     names = "".join(f"<th>{escape(name)}</th>" for name in head)
     lines = ("".join(f"<td>{escape(plain(cell))}</td>" for cell in row) for row in rows)
@@ -62,32 +48,9 @@ def _cell(name: str, value: Any) -> str:
 
 def in_brief(report: Report) -> str:
     """The scores of a result in a few words. The AUCs of single owners cannot stand beside that of all images."""
-    said = f"{measure_of(report)} {' -> '.join(map(percent, headline(report)))}"
+    said = f"{report.headline.name} {report.headline}"
     others = {"alone": report.benefit.mean.alone, "personal": report.benefit.mean.personal} if report.benefit else {}
     others = {"mAP": report.scores.average_precision} if report.ranking else others
     others = {"alone": report.retrieval.main.alone.get("mean")} if report.retrieval else others
     said += "".join(f", {name} {percent(value)}" for name, value in others.items() if value is not None)
     return said + not_counting(report.left_out) + after_review(report.review)
-
-
-def of_result(report: Report, clients: Sequence[Mapping[str, Any]]) -> str:
-    """A result: its scores, a row for each owner, and the verdict."""
-    measure, scores = measure_of(report), owner_scores(report)
-    owners = [{**row, "zero_shot": scores.zero_shot.get(name), measure: final}
-              for row, (name, final) in zip(clients, scores.final.items(), strict=True)]  # fmt: skip
-    held_out = [
-        {"owner": name, "zero_shot": own.zero_shot, measure: own.final} for name, own in scores.held_out.items()
-    ]
-    reason = f" ({report.reason})" if report.reason else ""
-    head = f"{report.run}: {report.status}{reason}, version {report.version}. "
-    head += "Mean AUC " if report.ranking else "Mean recall " if report.retrieval else "Accuracy "
-    compared = [name for name in COMPARED if not report.ranking and any(row.get(name) is not None for row in clients)]
-    lacking = not_counting([*report.left_out, *scores.only_final()])
-    parts = [
-        paragraph(head + " → ".join(map(percent, headline(report))) + lacking + after_review(report.review)),
-        table(owners, ("client", "images", "zero_shot", measure, *compared)),
-        _verdict(report),
-    ]
-    if held_out:
-        parts += [paragraph("Held out, and not trained on:"), table(held_out, ("owner", "zero_shot", measure))]
-    return "".join(parts)

@@ -6,18 +6,18 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from quorate.api.hints import python_hints
-from quorate.api.html import COMPARED, in_brief, of_result, paragraph
+from quorate.api.html import COMPARED, in_brief, paragraph
 from quorate.infra import settings
 from quorate.infra.disk.file_status import is_file
 from quorate.infra.terminal.formatting import print_note
-from quorate.orchestrator.outcome import absences, overall, summary
+from quorate.orchestrator.outcome import absences, summary
 from quorate.orchestrator.outcome._topics import accuracy_topics
 from quorate.orchestrator.outcome.reviews import with_review
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.reports._sections import verdicts
-from quorate.reports.html.file import write_page
+from quorate.reports.html.file import notebook_text, write_page
 from quorate.reports.run_catalog import saved_timeline
 from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.adapter import AdapterFacts
@@ -30,6 +30,7 @@ from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event, LedgerEntry
 from quorate.schemas.scores.central_test import CentralTest
 from quorate.schemas.scores.class_scores import ClassScores
+from quorate.schemas.scores.headline import Headline
 
 if TYPE_CHECKING:
     import numpy as np
@@ -89,7 +90,7 @@ class Result:
     def _repr_html_(self) -> str:
         if not self._has_scores:
             return paragraph(f"{self.name}: version {self.version}, without the scores of its run")
-        return of_result(*shortened((self.details, self.clients), short_names_in(self._events)))
+        return notebook_text(self.details, self._events, self.folder)
 
     @cached_property
     def details(self) -> Report:
@@ -139,6 +140,11 @@ class Result:
         return str(self._opened.description or "")
 
     @property
+    def headline(self) -> Headline:
+        """The score over all test images, with `value`, its interval in `score`, and `images`."""
+        return self.details.headline
+
+    @property
     def accuracy(self) -> float | None:
         """The mean accuracy of the owners with the last version. With captions, use `recall`."""
         return self.details.accuracy.mean
@@ -177,9 +183,7 @@ class Result:
     @python_hints()
     def verdicts(self) -> list[str]:
         """Sentences on where the model fails, where joining has helped or hurt, and what `start_from` has changed."""
-        report = shortened(self.details, short_names_in(self._events))
-        is_swayed = report.overall and report.overall.is_mean_swayed
-        return [*verdicts(report), *(overall.sentences(report.overall, report.accuracy.mean) if is_swayed else ())]
+        return list(verdicts(shortened(self.details, short_names_in(self._events))))
 
     @property
     def questions(self) -> list[Row]:
@@ -322,8 +326,8 @@ class Result:
 
         class, probability: of that class; image: what the model saw, uint8 (height, width, 3); map: a number for each
         patch of it, float32 (rows, columns), above 0 where it speaks more for the class than the other patches do;
-        warning: why the maps of this model cannot be trusted, or None.
-        Raises DataError, and ConfigError if the model cannot have maps.
+        warning: always None.
+        Raises DataError, and ConfigError if the model cannot have maps, or if they are known to miss the evidence.
         """
         from quorate.api._maps import map_rows  # noqa: PLC0415
 
@@ -366,7 +370,8 @@ class Result:
     def _embedder(self) -> "Embedder":
         from quorate.learning.inference.embedder import Embedder  # noqa: PLC0415
 
-        return Embedder(self._classifier)
+        model = self._opened.classifier  # after training on classes, all variants have the same vectors
+        return Embedder(self._classifier if model.facts.objective == "captions" else model)
 
     @cached_property
     def model(self) -> "Model":
@@ -383,8 +388,8 @@ class Result:
         """
         self._check_unchanged()
         target = Path(path or f"{self.name}.html").expanduser()
-        events = self._events
-        write_page(saved_timeline(self.folder), events, target, self._pictures(pictures) if pictures else ())
+        shown = self._pictures(pictures) if pictures else ()
+        write_page(saved_timeline(self.folder), self._events, target, shown, self.folder)
         return target
 
     @python_hints()
@@ -446,10 +451,10 @@ class Result:
 
     @cached_property
     def _classifier(self) -> "Classifier":
-        opened, wanted = self._opened, self._wanted
-        if opened.description and not (opened.description.is_scored or wanted.group):
-            print_note(str(opened.description))
-        return opened.classifier
+        self._opened.require_scored()
+        for note in self._opened.notes_on_state:
+            print_note(note)
+        return self._opened.classifier
 
     @cached_property
     @python_hints()

@@ -19,7 +19,7 @@ from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.reports._evaluation_text import print_at_sites
+from quorate.reports import as_text, evaluation_document
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import ConfigError, RunFailed
 from quorate.schemas.experiment import Experiment
@@ -50,7 +50,9 @@ def ask_sites(
     if as_json:
         click.echo(found.model_dump_json(indent=2))
     else:
-        print_at_sites(found, formatting.stdout())
+        document = evaluation_document.at_sites(found)
+        as_text.print_full(document, formatting.stdout())
+        as_text.print_advice(document, formatting.stdout())
     if page:
         click.echo(f"wrote {formatting.path_text(result.report(page))}", err=as_json)
     return not found.without_scores

@@ -20,8 +20,9 @@ from quorate.infra.terminal import formatting
 from quorate.infra.terminal.formatting import print_error, print_warning
 from quorate.orchestrator.storage.journal import read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted, with_own_model
-from quorate.reports import retrieval_evaluation
-from quorate.reports._evaluation_text import AnyEvaluation, next_step, print_ending, print_evaluation, result
+from quorate.reports import as_text, evaluation_document, retrieval_evaluation
+from quorate.reports.document import Document
+from quorate.reports.evaluation_document import MOST_ROWS, AnyEvaluation, Typed
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
@@ -32,7 +33,19 @@ _MOST_NAMED = 10
 _AT_SITES = {"model", "sites", "overrides", "html", "as_json", "best", "version", "group", "plugins"}
 """The parameters that go with --at."""
 
-_OF_IMAGES = ("images", "roles", "layout", "exclude", "columns", "root", "encoding", "renames")
+_OF_READING = (
+    "roles",
+    "layout",
+    "exclude",
+    "columns",
+    "root",
+    "encoding",
+    "renames",
+    "unknown",
+    "match",
+    "keep",
+    "drop",
+)
 _OF_MODEL = ("model", "best", "version", "group", "client", "site", "weights", "plugins")
 """The parameters that the commands of the next step need again."""
 
@@ -45,6 +58,8 @@ _OF_MODEL = ("model", "best", "version", "group", "client", "site", "weights", "
 @click.option("--against-variant", "against_group", metavar="NAME", help="The --variant of the second model.")
 @click.option("--against-owner", "against_client", metavar="NAME", help="The --owner of the second model.")
 @click.option("--html", metavar="[FILE]", is_flag=False, flag_value="", help="Write a page (evaluation.html).")
+@click.option("--attach", is_flag=True, help="Keep the result with the run, whose reports then begin with it.")
+@click.option("--unseen", is_flag=True, help="With --attach: you know that the model has learned from none of these.")
 @JSON
 @click.option(
     "--at", "sites", multiple=True, type=SiteName(), metavar="SITE", help="Ask this site, in place of IMAGES."
@@ -65,6 +80,9 @@ def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, *
     they are ids. If --against prints two tests, rely on the one with unseen images. --owner and --variant also choose
     the second model, if it is of another run or version and has such a model.
 
+    --attach lets only scores on unseen images lead. After a run at sites, Quorate cannot check that, so add --unseen if
+    you know it.
+
     --at takes no personal or adapted model, and none of zero_shot, local_only or centralised. A site cannot take part
     if it has a class that the model lacks. The table of classes omits sites that withhold their scores per class.
     """
@@ -79,10 +97,11 @@ def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, *
         wanted = Wanted(model, options["version"], options["best"], group=options["group"], plugins=options["plugins"])
         sys.exit(0 if ask_sites(wanted, sites, overrides, page, as_json=as_json) else 1)
     found, can_adapt = _evaluated(model, images, options, page, as_json=as_json)
+    document = _document(found, can_adapt=can_adapt)
     if as_json:
         click.echo(found.model_dump_json(indent=2))
     else:
-        _print_tables(found)
+        as_text.print_full(document, formatting.stdout())
     for reason in found.unreadable[:_MOST_NAMED]:
         print_error(reason)
     if page:
@@ -90,25 +109,16 @@ def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, *
     if found.unreadable:
         print_warning(f"the scores leave out {formatting.counted(len(found.unreadable), 'unreadable file')}")
     if not as_json:
-        print_ending(*_ending(found, can_adapt=can_adapt), formatting.stdout())
+        as_text.print_advice(document, formatting.stdout())
     if found.unreadable:
         sys.exit(1)
 
 
-def _print_tables(found: AnyEvaluation) -> None:
+def _document(found: AnyEvaluation, *, can_adapt: bool) -> Document:
+    model, images, reading = (shlex.join(as_typed(names)) for names in (_OF_MODEL, ("images",), _OF_READING))
     if isinstance(found, RetrievalEvaluation):
-        retrieval_evaluation.print_evaluation(found, formatting.stdout())
-    else:
-        print_evaluation(found, formatting.stdout())
-
-
-def _ending(found: AnyEvaluation, *, can_adapt: bool) -> tuple[str, list[str]]:
-    """The result, and the next step."""
-    of_images = shlex.join(as_typed(_OF_IMAGES))
-    of_model = shlex.join(as_typed(_OF_MODEL))
-    if isinstance(found, RetrievalEvaluation):
-        return retrieval_evaluation.result(found), retrieval_evaluation.next_step(found, of_model)
-    return result(found), next_step(found, of_images, of_model if can_adapt else None)
+        return retrieval_evaluation.of_evaluation(found, Typed(model))
+    return evaluation_document.of_evaluation(found, Typed(model if can_adapt else None, images, reading), MOST_ROWS)
 
 
 def _check_options(
@@ -117,6 +127,8 @@ def _check_options(
     promise(page)
     if (images is not None) == has_sites:
         raise ConfigError("name either the IMAGES, or the sites to ask with --at SITE")
+    if options["unseen"] and not options["attach"]:
+        raise ConfigError("--unseen needs --attach")
     if has_overrides and not has_sites:
         raise ConfigError("--set needs --at")
     if (options["against_group"] or options["against_client"]) and not options["against"]:
@@ -133,18 +145,22 @@ def _evaluated(
 ) -> tuple[AnyEvaluation, bool]:
     """The scores, and whether `quorate adapt` takes the model."""
     from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
-    from quorate.use.scoring import evaluation  # noqa: PLC0415
+    from quorate.use.scoring import attaching, evaluation  # noqa: PLC0415
 
     choices, by = take_choices(options), options.pop("by")
     other, group, client = map(options.pop, ("against", "against_group", "against_client"))
+    attaches, is_unseen = options.pop("attach"), options.pop("unseen")
     wanted = Wanted(model, **options)
     with ExitStack() as stack:
         models = [stack.enter_context(opened_model(with_own_model(wanted)))]
+        run = attaching.folder_for(models[0]) if attaches else None
         if other:
             second = replace(wanted, run=other, group=group, client=client, best=False, version=None)
             models.append(stack.enter_context(opened_model(second, against=models[0])))
         with showing_encoding(quiet=as_json):
             found = evaluation.evaluate(models, images, choices, by, wanted.site)
+        if run:
+            formatting.print_note(attaching.attach(found, models[0], images, run, is_unseen=is_unseen))
         shown = shortened(found, read_short_names(models[0].file.parent))
         can_adapt = models[0].classifier.module.cached and models[0].adapter.facts.objective == "single_label"
     for note in found.notes[len(models[0].notes) :]:  # those on the model are printed already

@@ -18,7 +18,6 @@ from quorate.reports import next_steps, plain_text, short_report, site_results
 from quorate.reports.html.file import write_page
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.errors import ConfigError, RunFailed, SettingsError
-from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
 
@@ -99,26 +98,21 @@ def _only_at_site(catalog: RunCatalog, name: str) -> list[dict[str, Any]]:
 
 def _print_run(catalog: RunCatalog, run: RunTimeline, *, verbose: bool) -> None:
     """Print the answer, and with verbose each version and all figures."""
-    console, started = formatting.stdout(), None
+    console, events = formatting.stdout(), catalog.events(run.run)
     if run.report is None and run.has_ended:  # it has ended, but only the store has it
-        events = catalog.events(run.run)
-        started = first(events, StartedEvent)
         with suppress(RunFailed):  # it was cancelled while no loop was there to record that
             run = run.model_copy(update={"report": summary.build_report(run.run, events, None)})
     run = shortened(run, catalog.short_names(run.run))
-    if run.report and not verbose:
-        plain_text.print_summary(run.report, FOLDER / run.run, console, started=started)
-        return
-    answer = short_report.opening(run.report, run.method) if run.report else None
-    scores = (run.scores[-1].mean, run.scores[-1].worst, run.scores[-1].measure) if run.scores else (None, None)
-    said = answer or short_report.so_far(
-        run, *scores, is_ready=catalog.is_delivered(run), events=catalog.events(run.run)
-    )
-    formatting.print_lines(console, "\n".join(said), wrap=True)
+    if run.report:
+        show = plain_text.print_report if verbose else plain_text.print_summary
+        show(run.report, FOLDER / run.run, console, events=events)
+    else:
+        said = short_report.so_far(run, is_ready=catalog.is_delivered(run), events=events)
+        formatting.print_lines(console, "\n".join(said), wrap=True)
     if verbose:
         console.print()
         plain_text.print_timeline(run, console)
-    else:
+    elif not run.report:
         steps = next_steps.while_running(run, is_submitted=Spool().job(run.run).is_open())
         plain_text.print_steps(list(steps), console)
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from quorate.infra.terminal.formatting import listed, percent
 from quorate.orchestrator.outcome._sentences import Answer
-from quorate.reports._tables import Row, Rows
+from quorate.reports.document import Row, Rows
 from quorate.schemas.scores._doubt import CERTAINTY, Answered, Reliability
 from quorate.schemas.scores.class_scores import _units
 from quorate.schemas.scores.overall import FEWEST_OF_OWNER

@@ -8,7 +8,7 @@ from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome._sentences import MOST_NAMED, Answer
 from quorate.orchestrator.outcome.confidence_intervals import with_span
 from quorate.orchestrator.outcome.untested import legend, marked
-from quorate.reports._tables import Row, Rows
+from quorate.reports.document import Row, Rows
 from quorate.schemas.objective import THRESHOLD
 from quorate.schemas.report import Report
 from quorate.schemas.scores._scored import ScoresOfClass

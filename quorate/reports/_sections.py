@@ -1,18 +1,17 @@
-"""What a report says about the model, section by section.
+"""What a report says about the model, section by section. `run_document` adds those that need the journal.
 
-The terminal, the page, notebooks and the model card all show these sections. To add a sentence or a table to all of
-them, add a `Section` to `sections`.
+The short text has each sentence as a worry, unless it is an `Answer` or a `Detail`. Sentences are in lower case and
+have no full stop.
 """
 
-from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, replace
 
 from quorate.infra.terminal.formatting import duration, listed
 from quorate.orchestrator.outcome import (
     _sentences,
     _trust,
     absences,
-    overall,
     pace,
     private_scores,
     reviews,
@@ -21,7 +20,7 @@ from quorate.orchestrator.outcome import (
 )
 from quorate.orchestrator.outcome._sentences import Answer, Detail
 from quorate.reports import _doubt, _labels, _tables, retrieval, visitors
-from quorate.reports._tables import Rows
+from quorate.reports.document import Rows, Section
 from quorate.schemas.from_events.measure import measure_of
 from quorate.schemas.report import Report
 from quorate.schemas.scores._doubt import Reliability
@@ -32,32 +31,21 @@ from quorate.schemas.scores.visitors import Visitors
 
 
 @dataclass(frozen=True)
-class Section:
-    """One subject of a report. Its text is not escaped, and a section without sentences and tables is left out.
-
-    key: its anchor in the page. sentences: in lower case and without a full stop. The short report has them as
-    worries, unless they are an `Answer` or a `Detail`. table: a short one, which all full reports and notebooks show.
-    details: longer ones, for `--verbose`, the page and the card.
-    note: whole sentences that explain the figures, for the page and the card.
-    """
-
-    key: str
-    title: str
-    sentences: Sequence[str] = ()
-    table: Rows | None = None
-    details: Sequence[Rows] = ()
-    note: str = ""
-
-
-@dataclass(frozen=True)
 class Room:
-    """How much fits. rows: the most owners or classes in a table. is_wide: whether there is room beyond 80 columns."""
+    """How much fits.
+
+    rows: the most owners or classes in a table. is_wide: whether there is room beyond 80 columns. has_gains: whether
+    the tables of each owner's gain from joining are shown.
+    """
 
     rows: int = 20
     is_wide: bool = False
+    has_gains: bool = True
 
 
 TERMINAL = Room()
+
+_WORRIES = ("early", "review", "missing", "untested", "trust", "failures", "long", "pace")
 
 CROSS_VALIDATION = (
     "The images are divided into five folds. Each fold is tested with a joint, an own and a personal model that have "
@@ -74,12 +62,10 @@ SCORED_WITH = {
 
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
-    together = map(Detail, overall.sentences(report.overall, report.accuracy.mean))
     too_long = [Answer(retrieval.too_long(report.long_captions))] if report.long_captions else []
     made = (
         Section("early", "An early model", [str(report.early)] if report.early else []),
         _review(report),
-        Section("overall", "All test images together", list(together)),
         Section("missing", "Who was missing", list(absences.sentences(report.missing, report.warnings))),
         Section("untested", "What cannot be tested", list(untested.sentences(report))),
         _distrust(report),
@@ -96,11 +82,19 @@ def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
         _reliability(report.reliability, room) if report.reliability else None,
         _pace(report, room),
     )
-    return [section for section in made if section and (section.sentences or section.table or section.details)]
+    return [_with_role(section) for section in made if section]
+
+
+def _with_role(section: Section) -> Section:
+    is_doubt = section.key in ("private", "visitors") and not all(isinstance(s, Detail) for s in section.sentences)
+    if is_doubt or section.key in _WORRIES:
+        return replace(section, role="worry")
+    is_background = section.key in ("folds", "review-unknown") or not (section.sentences or section.table)
+    return replace(section, role="background") if is_background else section
 
 
 def labels(ranking: Ranking | None, room: Room, unlearned: Collection[str] = ()) -> Section:
-    """The section on each of several labels. It needs no report, so the page of an unfinished run has it too.
+    """The section on each of several labels.
 
     unlearned: labels whose scores say nothing about the model, and that no sentence names as its weakest.
     """
@@ -109,13 +103,6 @@ def labels(ranking: Ranking | None, room: Room, unlearned: Collection[str] = ())
         return Section(key, title)
     sentences = list(_labels.summary(found, unlearned))
     return Section(key, title, sentences, _labels.table(found, room.rows, unlearned), note=_labels.note(found))
-
-
-def warnings(report: Report, most: int) -> Iterator[str]:
-    """What the run has warned of while it ran. These may name local files, so the model card leaves them out."""
-    yield from (f"warning: {warning}" for warning in report.warnings[:most])
-    if len(report.warnings) > most:
-        yield f"report.json has all {len(report.warnings)} warnings"
 
 
 def _review(report: Report) -> Section:
@@ -192,9 +179,12 @@ def _reliability(found: Reliability, room: Room) -> Section:
 
 def _joining(report: Report, room: Room) -> Section:
     key, title, sentences = "joining", "Did joining help?", list(_sentences.joining(report))
+    if report.headline.unstated == "near_copies":
+        return Section(key, title)
     if report.benefit is None:
         return Section(key, title, sentences)
     owners = list(_tables.details(report, report.benefit, room.rows, with_commonest=room.is_wide))
+    owners = owners if room.has_gains else []
     return Section(key, title, sentences, _tables.questions(report), owners, _tables.meaning(report))
 
 
@@ -209,4 +199,4 @@ def _earlier(report: Report, room: Room) -> Section:
 def verdicts(report: Report) -> Iterator[str]:
     """What is wrong with the model, then the answers to the three questions, and last the change since `start_from`."""
     for section in sections(report):
-        yield from section.sentences if section.key != "overall" else ()  # that one is part of the result
+        yield from section.sentences

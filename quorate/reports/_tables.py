@@ -1,19 +1,17 @@
 """The tables of the verdict as rows of text. The terminal, the page, the model card and notebooks all show these."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from typing import NamedTuple, Self
+from typing import Self
 
 from quorate.infra.terminal.formatting import percent
 from quorate.orchestrator.outcome._sentences import points
 from quorate.orchestrator.outcome._topics import Topic, earlier, first_key, topics
 from quorate.orchestrator.outcome.untested import legend, marked
+from quorate.reports.document import Row, Rows
 from quorate.schemas.from_events.measure import measure_of
 from quorate.schemas.report import Report
 from quorate.schemas.scores._paired import Difference
 from quorate.schemas.scores.benefit import Benefit, Gain, Question
-
-Row = tuple[str, ...]
 
 COLUMNS = {"joint": "joint", "personal": "personal", "variants": "variant"}
 """The heading of the run's scores, by `Report.scored_with`."""
@@ -28,33 +26,6 @@ _FIGURES = {
     "AUC": f"The figures are mean AUCs in %, and gains in points. {WITHIN_OWNERS}",
     "recall": "The figures are mean recalls in % among each owner's test images, and gains in points.",
 }
-
-
-@dataclass(frozen=True)
-class Rows:
-    """A table whose first column has names and whose others have numbers. Its text is not escaped.
-
-    total: a last row that sums the others up, if there is one. by: what a row stands for.
-    """
-
-    title: str
-    head: Row
-    rows: Sequence[Row]
-    total: Row = ()
-    by: str = "owner"
-
-    @property
-    def all(self) -> list[Row]:
-        """The rows with the total."""
-        return [*self.rows, *filter(None, [self.total])]
-
-
-class Table(NamedTuple):
-    """The first column has names. text: the places of further columns of text; all others have numbers."""
-
-    head: Sequence[str]
-    rows: Sequence[Sequence[str]]
-    text: Sequence[int] = ()
 
 
 class GainCell(str):

@@ -20,6 +20,7 @@ from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.report import Report
+from quorate.schemas.scores.more_labels import lacking
 
 _TEXT = Wording('"text"', python="text")
 _SUBMITTED = Path(".quorate/service/runs")
@@ -41,6 +42,8 @@ def after_run(report: Report, folder: Path, experiment: Mapping[str, Any], file:
     if not has_classes:
         yield next(uses)
     yield Step("plots" + Wording(advise(" (or {})", Flag("verbose")), python=""), Command("report", run, Flag("html")))
+    if not is_sample:
+        yield from _more_test_images(report, experiment)
     if is_sample:
         yield Step("use your own images", Command("init", "YOUR_FOLDER"))
     elif has_classes and experiment.get("data") and (file := file or _file_of(experiment)):
@@ -86,6 +89,12 @@ def owner_option(report: Report, variants: Mapping[str, str]) -> str:
     return Flag("variant", variants[owner]) if owner in variants else owner and Flag("owner", owner)
 
 
+def _more_test_images(report: Report, experiment: Mapping[str, Any]) -> Iterator[Step]:
+    sites = len(experiment.get("sites") or ())
+    if (more := lacking(report)) and (command := more.command("FOLDER", max(1, sites))):
+        yield Step("at each site, label more" if sites else "label more", command)
+
+
 def _with_missing_sites(report: Report, stored: Path, experiment: Mapping[str, Any]) -> Iterator[Step]:
     """A new run, which takes a free name. The old one could take no new class, and with masks perhaps no new site."""
     sites = sorted({a.site for a in report.missing if a.site and a.never_counted and not a.refused})
@@ -108,9 +117,9 @@ def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sam
         yield Step("at a site, use its model", Command(*use, *plugins, Flag("owner", "OWNER")))
         if has_untrained_shared(report, method):
             return
-    scored = [*plugins, owner] if owner and (variants or (is_personal and not has_sites)) else plugins
-    # An export has the personal models of all owners, and a new owner has none.
-    options = scored if variants or has_untrained_shared(report, method) else plugins
+    shared = [*plugins, Flag("variant", "all")] if is_personal else plugins  # a new owner has no personal model
+    scored = [*plugins, owner] if owner and (variants or (is_personal and not has_sites)) else shared
+    options = scored if variants or has_untrained_shared(report, method) else shared
     if report.objective == "captions":
         yield Step("search by text", Command("search", run, "FOLDER", _TEXT, *scored))
         texts = Flag("text", ["a cat", "a dog"])

@@ -1,50 +1,36 @@
 """Prints a run as text: a line of numbers per version, with names below it where they fit, and the report."""
 
-import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
 from rich.console import Console
-from rich.table import Table
 
 from quorate.data.multimaps import lists_by_key
 from quorate.infra import settings
 from quorate.infra.disk.file_status import is_dir, is_file
-from quorate.infra.terminal.formatting import (
-    ago,
-    counted,
-    listed,
-    percent,
-    plain,
-    print_lines,
-    share,
-    size,
-    table,
-    wrapped,
-)
+from quorate.infra.terminal.formatting import ago, counted, percent, plain, print_lines, size, wrapped
 from quorate.orchestrator.outcome.absences import not_counting
-from quorate.orchestrator.storage.journal import read_ends
-from quorate.reports import _sections, next_steps, short_report
-from quorate.reports._sections import verdicts
-from quorate.reports._tables import ROUND_COUNTS, UPDATE_COUNTS, percents
+from quorate.orchestrator.storage.journal import FILE as JOURNAL
+from quorate.orchestrator.storage.journal import read_journal
+from quorate.reports import as_text, next_steps, run_document, short_report
+from quorate.reports._tables import ROUND_COUNTS, UPDATE_COUNTS
+from quorate.reports.attachments import attached_to
+from quorate.reports.document import Document, Rows, Section
 from quorate.reports.screen import Step, step_lines
+from quorate.schemas.advice import Command, Flag
 from quorate.schemas.events import StartedEvent, first
-from quorate.schemas.from_events.measure import measure_of, owner_scores
+from quorate.schemas.from_events.short_names import short_names_in, shortened
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
 from quorate.schemas.messages import ALL
 from quorate.schemas.privacy import unit_word
 from quorate.schemas.report import Report
-from quorate.schemas.run_records import LedgerEntry
+from quorate.schemas.run_records import Event, LedgerEntry
 from quorate.schemas.scores._trust import examples_file
-from quorate.schemas.scores.class_scores import Scores, weakest_first
 
-MOST_CHANGES = 4
-"""Changes of the accuracy in the last lines of a run."""
-MOST_WARNINGS = 50
-MOST_OWNERS = 20
-WEAKEST = 5
-"""Classes that the report names."""
+_MOST_GRAVE = 5
+"""So many of the gravest worries are shown beside the first other worry, even if they do not fit the screen."""
 
 COLUMNS = {
     "v": 4, "t s": 8, "asked": 5, "counted": 7, "late": 5, "without": 7, "rejected": 8, "lost": 5, "quorum s": 8,
@@ -58,7 +44,7 @@ _DEMO = "The owners are design teams, who train one model without sharing their 
 
 
 def print_timeline(timeline: RunTimeline, console: Console) -> None:
-    """Print all rounds of a run, and its report if it has ended."""
+    """Print all rounds of a run."""
     width = console.width - len(INDENT)
     what = f": {timeline.method}, {counted(timeline.clients, 'owner')}" if timeline.clients else ""
     for line in filter(None, [f"run {timeline.run}{what}", timeline.protection, run_status(timeline)]):
@@ -73,10 +59,6 @@ def print_timeline(timeline: RunTimeline, console: Console) -> None:
         lines += _fill(round_notes(timeline.open, width, is_open=True), width)
     for line in lines:
         print_lines(console, line)
-    if timeline.report:
-        console.print()
-        print_report(timeline.report, console)
-        _print_sentences(verdicts(timeline.report), console)
 
 
 def print_round(round_: TimelineRound, console: Console, *, status: str = "") -> None:
@@ -107,28 +89,54 @@ def print_round(round_: TimelineRound, console: Console, *, status: str = "") ->
 
 
 def print_summary(
-    report: Report, folder: Path, console: Console, file: Path | None = None, *, started: StartedEvent | None = None
+    report: Report, folder: Path, console: Console, file: Path | None = None, *, events: Sequence[Event] = ()
 ) -> None:
-    """Print what a run ends with, on one screen. file: of its experiment. started: if the folder is not here."""
-    started = started or _started(folder)
-    steps = list(next_steps.after_run(report, folder, started.experiment, file))
-    is_demo = started.experiment.get("name") == "demo" and next_steps.data_name(started.experiment) == "icons"
-    facts = [_DEMO] if is_demo else []
-    facts += short_report.protection(report, started)
-    facts.append(short_report.ending(report, folder if _is_on_host(folder) else None))
-    method = next_steps.method_name(started.experiment)
-    print_lines(console, "\n".join(short_report.lines(report, steps, console.width, facts, method)))
+    """Print what a run ends with, on one screen. file: of its experiment. events: if the folder is not here."""
+    print_lines(console, "\n".join(summary_lines(report, folder, console.width, file, events=events)))
+
+
+def summary_lines(
+    report: Report, folder: Path, width: int, file: Path | None = None, *, events: Sequence[Event] = (),
+    takes: Callable[[Step], bool] = lambda _: True,
+) -> list[str]:  # fmt: skip
+    """The lines of `print_summary`. takes: whether the reader can take a step."""
+    events = events or _journal(folder)
+    experiment = first(events, StartedEvent).experiment
+    document = _document(report, folder, events)
+    is_demo = experiment.get("name") == "demo" and next_steps.data_name(experiment) == "icons"
+    ending = short_report.ending(report, folder if _is_on_host(folder) else None)
+    document = replace(document, answers=[*document.answers, *([_DEMO] if is_demo else []), ending])
+    steps = list(filter(takes, next_steps.after_run(report, folder, experiment, file)))
+    kept = min(len(short_report.gravest(report)), _MOST_GRAVE) + 1
+    return as_text.short(document, steps, width, Command("report", report.run, Flag("verbose")), kept)
 
 
 def print_everything(report: Report, folder: Path, console: Console, file: Path | None = None) -> None:
-    """Print what a run ends with under `--verbose`: its answer, the whole report, its files and all next steps."""
-    experiment = _started(folder).experiment
-    _print_sentences([*short_report.opening(report, next_steps.method_name(experiment)), ""], console)
-    print_report(report, console)
+    """Print what a run ends with under `--verbose`: the whole report, its files and all next steps."""
+    events = _journal(folder)
+    print_report(report, folder, console, events=events)
     if _is_on_host(folder):
-        _print_sentences([f"{folder}/ holds {', '.join(sorted(p.name for p in folder.iterdir()))}", ""], console)
-    _print_sentences(_findings(report), console)
-    print_steps(list(next_steps.after_run(report, folder, experiment, file)), console)
+        print_lines(console, f"{folder}/ holds {', '.join(sorted(p.name for p in folder.iterdir()))}", wrap=True)
+    print_steps(list(next_steps.after_run(report, folder, first(events, StartedEvent).experiment, file)), console)
+
+
+def print_report(report: Report, folder: Path, console: Console, *, events: Sequence[Event] = ()) -> None:
+    """Print the whole document of a run, and how its training went. events: if the folder is not here."""
+    as_text.print_full(_document(report, folder, events or _journal(folder)), console)
+    as_text.print_sections([Section("training", "Training", list(_training(report)), _updates(report))], console)
+    _print_examples(report, console)
+    if report.adapter_sha256:
+        print_lines(console, f"adapter sha256 {report.adapter_sha256}")
+
+
+def _journal(folder: Path) -> list[Event]:
+    """Empty if the folder is elsewhere."""
+    return read_journal(folder) if is_file(folder / JOURNAL) else []
+
+
+def _document(report: Report, folder: Path, events: Sequence[Event]) -> Document:
+    named = shortened(list(events), short_names_in(events))
+    return run_document.of_run(report, named, attached=attached_to(folder))
 
 
 def print_steps(steps: Sequence[Step], console: Console) -> None:
@@ -141,28 +149,6 @@ def _is_on_host(folder: Path) -> bool:
     return is_dir(folder) and not settings.host_commands()
 
 
-def _started(folder: Path) -> StartedEvent:
-    """How the run in a folder began; empty if the folder is elsewhere."""
-    return first(read_ends(folder), StartedEvent)
-
-
-def print_report(report: Report, console: Console) -> None:
-    """Print the tables of owners and the figures of the whole run."""
-    for section in _sections.sections(report, _sections.Room(MOST_OWNERS)):
-        for rows in filter(None, [*section.details, section.table]):
-            if rows.title:
-                print_lines(console, rows.title, wrap=True)
-            console.print(table(rows.head, [*rows.rows, (), rows.total]))
-            console.print()
-    if report.accuracy.final:
-        console.print(_client_table(report))
-    for line in _figures(report):
-        print_lines(console, line, wrap=True)
-    _print_examples(report, console)
-    if report.adapter_sha256:
-        print_lines(console, f"adapter sha256 {report.adapter_sha256}")
-
-
 def _print_examples(report: Report, console: Console) -> None:
     """Say where the table of near copies is. A long path is not wrapped, so that it can be copied."""
     if report.trust and report.trust.near_copies and report.trust.near_copies.is_inflated:
@@ -171,92 +157,40 @@ def _print_examples(report: Report, console: Console) -> None:
         print_lines(console, f"near copies are listed {where}")
 
 
-def _print_sentences(sentences: Iterable[str], console: Console) -> None:
-    """Print each on a line. A longer one breaks at `or`, its colon or its figures, and goes on indented."""
-    for sentence in map(plain, sentences):
-        halves = (re.sub(place, "\n  ", sentence, count=1) for place in ("(?<=,) (?=or )", "(?<=:) ", r" (?=\([-+\d])"))
-        fitting = (text for text in (sentence, *halves) if max(map(len, text.split("\n"))) <= console.width)
-        print_lines(console, next(fitting, "\n".join(wrapped(sentence, console.width, "  "))))
-
-
-def _figures(report: Report) -> Iterator[str]:
-    if report.left_out and report.accuracy.mean is not None:
-        yield f"mean and worst are of the scored owners{not_counting(report.left_out)}"
-    if unpaired := owner_scores(report).unpaired():
-        yield f"left out of mean and worst: {counted(unpaired, 'owner')} with only one {measure_of(report)}"
-    if owner_scores(report).held_out:
-        yield "* held out: nobody trains on it"
-    yield from short_report.meaning(report)
-    if report.classes and not report.ranking:
-        yield _class_lines(report)
+def _training(report: Report) -> Iterator[str]:
     virtual = f" ({report.virtual_seconds:.1f} s of virtual time)" if report.virtual_seconds else ""
     yield f"{report.status}: version {report.version} in {report.seconds:.1f} s{virtual}"
-    if report.reason:
-        yield f"reason: {plain(report.reason)}"
+    if report.reason and report.status == "finished":
+        yield f"reason: {report.reason}"
     encoded = f", {counted(report.encodes, 'image')} encoded" if report.encodes else ""  # sites may keep that back
     masks = f", from the key holder {size(report.bytes_key_holder)}" if report.bytes_key_holder else ""
     yield (
         f"up {size(report.bytes_up)}, down {size(report.bytes_down)}{masks}, wasted {percent(report.wasted_share)} "
         f"of the asked updates, mean staleness {report.mean_staleness:.2f} versions{encoded}"
     )
-    yield from map(plain, notes(report))
-    if set(report.trained_on) - {"cpu"}:
-        yield f"trained on {', '.join(f'{plain(d)} ({n})' for d, n in report.trained_on.items())}"
-
-
-def notes(report: Report) -> Iterator[str]:
-    """Lines on the best version, queries, the privacy budget and warnings, where there is something to say."""
     if (best := report.best) and best.version != report.version:
-        mean = percent(best.mean) + not_counting(best.left_out)
-        score = "a mean top-1 accuracy" if report.ranking or report.retrieval else "a mean"
-        yield f"best by validation: version {best.version}, with {score} of {mean} (best.safetensors)"
-        if best.score == "accuracy" and report.overall and report.overall.is_mean_swayed:
-            yield "small owners sway that choice; evaluate.score: balanced_accuracy pools all images"
-    chosen = [(c.name, c.threshold) for c in sorted(report.classes, key=lambda c: c.images) if c.threshold]
-    for name, at in () if report.ranking else chosen[:WEAKEST]:
-        scores = f"recall {percent(at.recall)}, precision {percent(at.precision)}"
-        yield f"{name} above its threshold of {share(at.probability)}: {scores}"
+        score = f"{best.headline.name} {best.headline}" if best.headline else f"mean accuracy {percent(best.mean)}"
+        yield f"best by validation: version {best.version} (best.safetensors), {score}{not_counting(best.left_out)}"
     if report.queries:
         yield f"queries of the black box: {report.queries:,}"
     if spent := report.privacy:
         yield f"privacy: {spent}, noise multiplier {spent.noise_multiplier:.3g}, per {unit_word(spent.unit)}"
-    yield from _sections.warnings(report, MOST_WARNINGS)
+    if set(report.trained_on) - {"cpu"}:
+        yield f"trained on {', '.join(f'{device} ({n})' for device, n in report.trained_on.items())}"
 
 
-def _class_lines(report: Report) -> str:
-    """The means over the classes, and those that are recognised least among the ones that can be tested."""
-    scores = report.scores
-    lines = f"over classes: recall {percent(scores.recall)}, precision {percent(scores.precision)}, macro F1 "
-    tested = [c for c in weakest_first(report.classes) if c.name not in report.unlearned]
-    weakest = ", ".join(f"{c.name} {percent(c.recall, unit='')}" for c in tested[:WEAKEST])
-    return f"{lines}{percent(scores.f1)}{_auc(scores)}" + (f"\nleast recognised: {weakest} %" if weakest else "")
+def _updates(report: Report) -> Rows | None:
+    weights = report.weights_anew or {owner: entry.weight for owner, entry in report.ledger.items()}
+    total = sum(weights.values())
 
+    def row(owner: str) -> list[str]:
+        counts = (str(getattr(report.ledger.get(owner, LedgerEntry()), name)) for name in UPDATE_COUNTS)
+        adapter = [report.adapters.get(owner, "")] if report.adapters else []
+        return [owner, *counts, percent(weights.get(owner, 0.0) / total if total else None, ""), *adapter]
 
-def _auc(scores: Scores) -> str:
-    if scores.auc is None:
-        return ""
-    if scores.auc_error is None:
-        return f", AUC {scores.auc:.3f} within owners"
-    return f", AUC {scores.auc:.3f}" + (f"±{scores.auc_error:.3f}" if round(scores.auc_error, 3) else "")
-
-
-def _findings(report: Report) -> Iterator[str]:
-    """What the training has changed, and the verdict; nothing for a run that did not finish."""
-    if report.status != "finished":
-        return
-    accuracy = owner_scores(report)
-    pairs = {} if report.benefit else {"mean": accuracy.change(), "worst owner": accuracy.change(min)}
-    pairs |= {f"held out {name}": (held.zero_shot, held.final) for name, held in accuracy.held_out.items()}
-    changes = [
-        f"{who} {percent(before, unit='')} to {percent(after)}"
-        for who, (before, after) in pairs.items()
-        if before is not None and after is not None
-    ]
-    if changes:
-        lacking = "" if report.benefit else not_counting(report.left_out)
-        span = f"from zero-shot to version {report.version}"
-        yield f"{measure_of(report)} {span}: {listed(changes, MOST_CHANGES)}{lacking}"
-    yield from verdicts(report)
+    head = ["owner", *UPDATE_COUNTS, "weight", *(["adapter"] if report.adapters else [])]
+    title = f"updates, and the share of the weight{' since the new start' if report.weights_anew else ''} in %"
+    return Rows(title, head, [row(owner) for owner in report.accuracy.final]) if report.accuracy.final else None
 
 
 def run_status(timeline: RunTimeline) -> str:
@@ -353,23 +287,3 @@ def _fill(notes: Iterable[str], width: int) -> list[str]:
 
 def _seconds(value: float | None) -> str:
     return "–" if value is None else f"{value:.1f}"
-
-
-def _client_table(report: Report) -> Table:
-    weights = report.weights_anew or {client: entry.weight for client, entry in report.ledger.items()}
-    accuracy, weight = owner_scores(report), sum(weights.values())
-    rows: list[tuple[str, ...]] = []
-    for client, final in accuracy.final.items():
-        entry = report.ledger.get(client, LedgerEntry())
-        counts = (str(getattr(entry, name)) for name in UPDATE_COUNTS)
-        part = weights.get(client, 0.0) / weight if weight else None
-        adapter = [report.adapters.get(client, "")] if report.adapters else []
-        rows.append((client, *percents(accuracy.zero_shot[client], final), *counts, *percents(part), *adapter))
-    rows += [(), ("mean", *percents(*accuracy.change())), ("worst", *percents(*accuracy.change(min)))]
-    rows += [("rare classes", *percents(accuracy.zero_shot_tail, accuracy.tail))] if accuracy.tail is not None else []
-    rows += [()]
-    rows += [(f"{domain} *", *percents(held.zero_shot, held.final)) for domain, held in accuracy.held_out.items()]
-    head = ["owner", "zero-shot", "final", *UPDATE_COUNTS, "weight"]
-    head += ["adapter"] if report.adapters else []
-    share = "share of the weight since the new start" if report.weights_anew else "share of the weight"
-    return table(head, rows, title=f"run {report.run}: {measure_of(report)} in %, updates, {share} in %")

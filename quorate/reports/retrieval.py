@@ -6,7 +6,8 @@ from statistics import fmean
 from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome._sentences import MOST_NAMED
 from quorate.orchestrator.outcome.confidence_intervals import with_span
-from quorate.reports._tables import Rows, first_rows
+from quorate.reports._tables import first_rows
+from quorate.reports.document import Rows
 from quorate.schemas.scores.retrieval import RANKS, RECALLS, Recalls, RetrievalScores
 
 NAMES = (*(f"{way} recall@{rank}" for way in ("image-to-text", "text-to-image") for rank in RANKS), "mean")
@@ -34,11 +35,6 @@ def within(scores: RetrievalScores) -> str:
     return f"among {whose}{fewest}{counted(sizes[-1], 'test image')}"
 
 
-def headline(scores: RetrievalScores) -> str:
-    """Return the mean recall with its interval and its images."""
-    return f"a mean recall of {with_span(scores.main.final['mean'], ' %')} {among(scores)}"
-
-
 def too_few(scores: RetrievalScores) -> Iterator[str]:
     """Yield a warning if some owners have so few test images that they inflate the mean of all owners."""
     few = [name for name, own in scores.owners.items() if own.images <= max(RANKS)]
@@ -52,16 +48,6 @@ def too_few(scores: RetrievalScores) -> Iterator[str]:
 def too_long(captions: int) -> str:
     """Return the sentence about captions that were cut off."""
     return f"the text encoder read only the start of {counted(captions, 'long caption')}"
-
-
-def short_table(recalls: Recalls, model: str) -> Iterator[str]:
-    """Yield a line for each model. model: the name of the run's."""
-    final = {name: own.value for name, own in recalls.final.items()}
-    yield f"{'Recall in % at ' + ', '.join(map(str, RANKS)):<24}{'image to text':>20}{'text to image':>21}{'mean':>9}"
-    for name, own in (("zero-shot", recalls.zero_shot), ("alone", recalls.alone), (model, final)):
-        if own:
-            cells = (percent(own[key], "").rjust(6 if i % len(RANKS) else 9) for i, key in enumerate(RECALLS))
-            yield f"  {name:<21}{''.join(cells)}"
 
 
 def table(recalls: Recalls, images: str, model: str = "joint") -> Rows:

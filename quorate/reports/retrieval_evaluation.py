@@ -1,17 +1,32 @@
-"""An evaluation on captions as sentences and tables, which the terminal and the page share."""
+"""Builds the document of an evaluation on captions."""
 
 from collections.abc import Iterator, Mapping
 
-from rich.console import Console
-
 from quorate.infra.terminal.formatting import counted, percent
-from quorate.orchestrator.outcome.confidence_intervals import with_span
-from quorate.reports import _evaluation_text as shared
-from quorate.reports._tables import Table
+from quorate.orchestrator.outcome.confidence_intervals import span, with_span
+from quorate.reports import evaluation_document as shared
+from quorate.reports.document import Document, Fact, Rows, Section
 from quorate.reports.retrieval import FEWER, NAMES
 from quorate.schemas.advice import Advice, Command
 from quorate.schemas.scores.retrieval import RANKS, RECALLS, Recalls
 from quorate.schemas.scores.retrieval_evaluation import RecallGain, RetrievalEvaluation
+
+_NOTE = (
+    "Recall@K is the share of queries with a match among the first K results. Each caption counts singly, and matches "
+    "only its own image. The intervals count images or their groups."
+)
+
+
+def of_evaluation(evaluation: RetrievalEvaluation, typed: shared.Typed) -> Document:
+    """Return the document."""
+    first, *others = tables(evaluation)
+    scores = Section("recalls", heading(evaluation), list(sentences(evaluation)), first, others, _NOTE, role="lead")
+    mean = evaluation.main.final["mean"]
+    facts = [Fact("mean recall", percent(mean.value), f"95 % interval {span(mean)}")]
+    advice, *commands = next_step(evaluation, typed.model or "MODEL")
+    return Document(
+        heading(evaluation), [result(evaluation)], facts, sections=[scores], advice=advice, commands=commands
+    )
 
 
 def heading(evaluation: RetrievalEvaluation) -> str:
@@ -19,7 +34,7 @@ def heading(evaluation: RetrievalEvaluation) -> str:
     return f"{evaluation.model} on {counted(evaluation.images, 'image')} with {counted(evaluation.captions, 'caption')}"
 
 
-def tables(evaluation: RetrievalEvaluation) -> Iterator[Table]:
+def tables(evaluation: RetrievalEvaluation) -> Iterator[Rows]:
     """The recalls among all images and among the unseen ones, and then the mean recalls of `--by`."""
     other = evaluation.other
     models = {"first": evaluation.recalls, "other": other.recalls} if other else {"model": evaluation.recalls}
@@ -29,7 +44,7 @@ def tables(evaluation: RetrievalEvaluation) -> Iterator[Table]:
             yield _of_recalls(f"among {counted(own.unseen.images, 'unseen image')}", {name: own.unseen})
     for name, parts in evaluation.by.items():
         rows = [[value, f"{own.images:,}", *_cells({"": own}, "mean")] for value, own in parts.items()]
-        yield Table((name, "images", "zero-shot", "mean recall"), rows)
+        yield Rows(f"by {name}", (name, "images", "zero-shot", "mean recall"), rows)
 
 
 def sentences(evaluation: RetrievalEvaluation) -> Iterator[str]:
@@ -69,14 +84,9 @@ def next_step(evaluation: RetrievalEvaluation, model: str = "MODEL") -> list[str
     return ["Next: if this recall is good enough, search your images.", search]
 
 
-def print_evaluation(evaluation: RetrievalEvaluation, console: Console) -> None:
-    """Print the tables, and then the sentences."""
-    shared.print_scores(heading(evaluation), list(tables(evaluation)), list(sentences(evaluation)), console)
-
-
-def _of_recalls(title: str, models: Mapping[str, Recalls]) -> Table:
+def _of_recalls(title: str, models: Mapping[str, Recalls]) -> Rows:
     rows = [[name, *_cells(models, key)] for name, key in zip(NAMES, RECALLS, strict=True)]
-    return Table((title, "zero-shot", *models), rows)
+    return Rows(shared.INTERVALS, (title, "zero-shot", *models), rows)
 
 
 def _cells(models: Mapping[str, Recalls], key: str) -> list[str]:

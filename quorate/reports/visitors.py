@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.outcome._sentences import MOST_NAMED, Detail
-from quorate.reports._tables import Rows
+from quorate.reports.document import Rows
 from quorate.schemas.advice import Command
 from quorate.schemas.scores.visitors import Reason, Visitors
 

@@ -6,8 +6,8 @@ from pathlib import Path
 from markupsafe import Markup
 from matplotlib.axes import Axes
 
-from quorate.reports import _evaluation_text as text
-from quorate.reports import retrieval_evaluation
+from quorate.reports import evaluation_document, retrieval_evaluation
+from quorate.reports.evaluation_document import Typed
 from quorate.reports.html.confusion import matrix
 from quorate.reports.html.drawing import GREY, HALF, PALETTE, is_informative, svg
 from quorate.reports.html.pictures import _thumbnail_or_none
@@ -28,7 +28,7 @@ def render(evaluation: Evaluation) -> str:
         "evaluation.html"
     ).render(
         evaluation=evaluation,
-        text=text,
+        document=evaluation_document.of_evaluation(evaluation, Typed()),
         matrix=matrix(classes, evaluation.confusion),
         reliability=Markup(plot),  # safe: it has no text of users
         mistakes=[(m, Path(m.image), _thumbnail_or_none(Path(m.image))) for m in evaluation.mistakes[:MISTAKES]],
@@ -37,7 +37,8 @@ def render(evaluation: Evaluation) -> str:
 
 def render_retrieval(evaluation: RetrievalEvaluation) -> str:
     """The page for images with captions."""
-    return template("retrieval_evaluation.html").render(evaluation=evaluation, text=retrieval_evaluation)
+    document = retrieval_evaluation.of_evaluation(evaluation, Typed())
+    return template("evaluation.html").render(evaluation=evaluation, document=document)
 
 
 def _draw_reliability(evaluation: Evaluation, axes: Axes) -> None:

@@ -4,8 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from quorate.data.multimaps import lists_by_key
-from quorate.infra.terminal.formatting import counted, percent, plain
+from quorate.infra.terminal.formatting import counted, plain
 from quorate.schemas.scores.class_scores import Cell, ClassScores
 
 MOST = 100
@@ -18,8 +17,6 @@ _PHONE = 356
 """The width to which the cells shrink, as long as their numbers fit."""
 LONGEST = 16
 """Characters of a name beside the matrix."""
-TAKEN_FOR = 3
-"""Other classes that the table names for a class."""
 
 
 @dataclass(frozen=True)
@@ -77,15 +74,3 @@ def matrix(classes: Sequence[ClassScores], cells: Sequence[Cell]) -> Matrix | No
     needed = max(18, 6 + 7 * len(str(max(s.count for s in squares)))) if squares else 18
     cell = min(WIDEST_CELL, max(needed, (_PHONE - margin) / len(shown)), (WIDTH - margin) / len(shown))
     return Matrix(short, tuple(squares), cell, margin, len(seen))
-
-
-def taken_for(classes: Sequence[ClassScores], cells: Sequence[Cell]) -> dict[str, str]:
-    """For the name of each class, the others that its images are most often taken for, with shares of its images."""
-    wrong = lists_by_key((true, (count, predicted)) for true, predicted, count in cells if true != predicted)
-    return {
-        classes[t].name: ", ".join(
-            f"{plain(classes[p].name)} {percent(n / classes[t].images)}"
-            for n, p in sorted(found, key=lambda error: (-error[0], error[1]))[:TAKEN_FOR]
-        )
-        for t, found in wrong.items()
-    }

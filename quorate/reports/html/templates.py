@@ -9,6 +9,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 
 from quorate.infra.disk.files import os_errors, write_whole
 from quorate.infra.terminal import formatting
+from quorate.reports.document import capital, sentence
 from quorate.schemas.errors import ConfigError
 
 _FORMATS = ("counted", "path_text", "percent", "plain", "share", "size")
@@ -22,7 +23,11 @@ def template(name: str, **filters: Callable[..., str]) -> Template:
         trim_blocks=True, lstrip_blocks=True,
     )  # fmt: skip
     environment.filters |= {name: getattr(formatting, name) for name in _FORMATS}
-    environment.filters |= {"capital": _capital, "sentence": _sentence, "unbroken": _unbroken}
+    environment.filters |= {
+        "capital": lambda text: formatting.plain(capital(text)),
+        "sentence": _sentence,
+        "unbroken": _unbroken,
+    }
     environment.filters |= {"with_interval": _with_interval, "columns_with_intervals": _columns_with_intervals}
     environment.filters |= filters
     return environment.get_template(name)
@@ -34,14 +39,8 @@ def save_page(path: Path, text: str) -> None:
         write_whole(path, text.encode(errors="replace"))
 
 
-def _capital(text: str) -> str:
-    """The text with a capital first letter, unless it begins with a file name or a key."""
-    is_word = re.match(r"[a-z-]+[,:]?(\s|$)", text)
-    return formatting.plain(text[0].upper() + text[1:] if is_word else text)
-
-
 def _sentence(text: str) -> str:
-    return _unbroken(_capital(text).removesuffix(".") + ".")
+    return _unbroken(formatting.plain(sentence(text)))
 
 
 def _unbroken(text: str) -> str:

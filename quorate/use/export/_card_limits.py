@@ -1,6 +1,6 @@
 """The section of a model card that says what the exported model can notice, and what it promises."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator
 
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.scores._doubt import CERTAINTY, Doubt
@@ -73,10 +73,3 @@ def _promise(doubt: Doubt, owners: str) -> str:
         f"{doubt.certifying:,} images that did not choose the model, one of each patient or other group, so "
         "all groups weigh the same. It need not hold for each owner or each class."
     )
-
-
-def cross_validation(splits: Iterable[Mapping[str, int]]) -> str:
-    """Return the sentence on the images that the folds have tested. splits: the owners' numbers of images."""
-    chosen = sum(split.get("unscored", 0) for split in splits)
-    but = f", except {chosen:,} that a model chose for labelling" if chosen else ""
-    return f"Where there are no test images, cross-validation has tested the training images{but}."

@@ -5,6 +5,7 @@ from math import sqrt
 
 from quorate.infra.plugins import plugin_class
 from quorate.orchestrator.privacy.budget import group_epsilon
+from quorate.reports.as_markdown import text
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.disclosure import in_words
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
@@ -15,7 +16,6 @@ from quorate.schemas.migrations import reports as stored_reports
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import NOISY_UPDATES, SPLIT_NUMBERS, PrivacySpent, keeps_scores, unit_word
 from quorate.schemas.report import Report
-from quorate.use.export._markdown import text
 
 MASKED = (
     "The updates were masked (secure aggregation): the orchestrator unmasked sums of {floor} or more. Masks do not "
@@ -78,6 +78,8 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
         yield f"The updates were masked, but this run rounded its numbers, so {COARSE_NUMBERS}."
     elif experiment.get("secure_aggregation"):
         yield MASKED.format(**experiment["rounds"])
+    if evaluations.keeps_scores and not (started.site and facts.client):
+        yield SCORES_KEPT
     yield from exact_figures(facts, started)
     yield from _of_noise(facts, report, started, evaluations)
 

@@ -5,11 +5,11 @@ from pathlib import Path
 
 from quorate.models import _export
 from quorate.orchestrator.storage import _lineage, run_folder
+from quorate.reports.as_markdown import code, table, text
 from quorate.schemas.adapter import AdapterFacts
 from quorate.use.adapting import check, shares
 from quorate.use.adapting.adaptation import Adapted
 from quorate.use.export import bundle, model_card
-from quorate.use.export._markdown import code, table, text
 from quorate.use.open_model import site_weights
 
 FILES = (

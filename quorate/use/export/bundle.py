@@ -30,6 +30,7 @@ from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import read_report
 from quorate.orchestrator.storage.snapshots import is_snapshot
+from quorate.reports.attachments import attached_to
 from quorate.schemas.adapter import PERSONAL, AdapterFacts
 from quorate.schemas.advice import Flag
 from quorate.schemas.base import Choice
@@ -45,6 +46,7 @@ from quorate.use.export.export_copy import copy_export
 from quorate.use.export.onnx_files import write_onnx
 from quorate.use.open_model import Opened, open_file, site_weights
 from quorate.use.result_lookup import without_own_figures
+from quorate.use.scoring.attaching import scored_model
 
 SIBLINGS = '''
 here = pathlib.Path(__file__).resolve().parent
@@ -210,6 +212,7 @@ def export_file(file: Path, wanted: Wanted, to: Path, *, onnx: bool = False, sin
         wanted = replace(wanted, client=None, is_implied=False)
     with site_weights(wanted), TemporaryDirectory(prefix="quorate-") as folder:
         opened = open_file(file if wanted.client else without_own_figures(file, Path(folder)), wanted)
+        opened.require_scored()
         notes = write(opened, to, onnx=onnx, single_output=single_output)
     return "\n".join(filter(None, [*opened.notes_on_choice, notes]))
 
@@ -249,6 +252,7 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
             raise ConfigError(f"{name} has its own backbone", hint="export one owner at a time, with " + Flag("owner"))
     ancestors = _lineage.lineage(adapter.facts.run, adapter.facts.version, events)
     lineage = [run.model_dump(mode="json") for run in ancestors]
+    attached = attached_to(opened.file.parent)
     with new_export(opened, to, lineage, clients) as part:
         difference = write_onnx(opened, part, single_output=single_output) if onnx else None
         card = model_card.CardData(
@@ -260,6 +264,7 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
             tuned_files=tuple(tuned_files.rows(model)), has_text_side=model.text_side is not None,
             in_other_libraries=tuple(tuned_files.section(model, _shown(adapter.facts))),
             has_own_temperature=f"{PERSONAL}temperature" in adapter.tensors,
+            attached=attached, model=scored_model(opened) if attached else None,
         )  # fmt: skip
         (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
     return "\n".join(

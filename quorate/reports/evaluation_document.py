@@ -1,14 +1,12 @@
-"""An evaluation as sentences and tables, which the terminal and the page share."""
+"""Builds the document of an evaluation, which the terminal and the page show."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 
-from rich.console import Console
-
-from quorate.infra.terminal import formatting
-from quorate.infra.terminal.formatting import counted, listed, percent, plain
+from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome import reviews
 from quorate.orchestrator.outcome.confidence_intervals import span
-from quorate.reports._tables import Table
+from quorate.reports.document import Document, Fact, Rows, Section
 from quorate.schemas import early_model
 from quorate.schemas.advice import Advice, Command, Flag, advise
 from quorate.schemas.scores._scored import Estimate, Evaluation, EvaluationAtSites, Gain, Scores, ScoresOfClass
@@ -18,8 +16,17 @@ from quorate.schemas.scores.review import Review
 MOST_ROWS = 30
 """Rows of a table in the terminal. Of more classes, those with the lowest sensitivity or AUC are shown."""
 RISK = 0.05
-_WIDEST = 0.9
-"""An interval that covers so much of the scale says nothing."""
+INTERVALS = "in percent, with 95 % intervals"
+_OF_CLASSES = (
+    "Sensitivity is the share of the images of a class that are recognised. Specificity is the share of the other "
+    "images that are not taken for it. Balanced accuracy is the mean sensitivity."
+)
+_OF_LABELS = (
+    "AUC and average precision say how well the model ranks the images, whatever the threshold. By chance, the AUC is "
+    "50, and the average precision is about the share of the images that have the label. An image gets a label if its "
+    "probability is above the threshold. Sensitivity is the share of the images with the label that get it. "
+    "Specificity is the share of the images without it that do not."
+)
 
 AnyEvaluation = Evaluation | RetrievalEvaluation
 
@@ -34,11 +41,93 @@ _CELLS: dict[str, Callable[[ScoresOfClass], str]] = {
 }
 
 
+@dataclass(frozen=True)
+class Typed:
+    """How the commands of the next step name their arguments, quoted for the shell.
+
+    model: None if it cannot be adapted. reading: the options with which the images were read.
+    """
+
+    model: str | None = "MODEL"
+    images: str = "IMAGES"
+    reading: str = ""
+
+
+def of_evaluation(evaluation: Evaluation, typed: Typed, most: int | None = None) -> Document:
+    """Return the document. most: rows of a table."""
+    has_several = evaluation.objective == "multi_label"
+    main = main_scores(evaluation, evaluation.unseen or evaluation.scores)
+    first, *others = of_classes(evaluation.scores.classes, most)
+    title, note = ("Labels", _OF_LABELS) if has_several else ("Classes", _OF_CLASSES)
+    sections = [
+        Section("scores", heading(evaluation), list(sentences(evaluation)), overview(evaluation), role="lead"),
+        Section("classes", title, table=first, details=others, note=note),
+        *(_by_column(evaluation, name, most) for name in evaluation.by),
+    ]
+    advice, *commands = next_step(evaluation, typed)
+    facts = [Fact(name, percent(score.value), f"95 % interval {span(score)}") for name, score in main.items() if score]
+    return Document(
+        heading(evaluation), [result(evaluation)], facts, sections=sections, advice=advice, commands=commands
+    )
+
+
+def _by_column(evaluation: Evaluation, name: str, most: int | None) -> Section:
+    """The classes of each value are shown only where there is no limit on rows."""
+    parts = evaluation.by[name]
+    of_values = ((value, table) for value, part in parts.items() for table in of_classes(part.classes))
+    details = [] if most else [replace(table, title=f"classes of {value}") for value, table in of_values]
+    return Section(f"by-{name}", f"By {name}", table=_first(_means(evaluation, name, parts), most), details=details)
+
+
+def at_sites(found: EvaluationAtSites) -> Document:
+    """Return the document of the scores that sites have sent, which also says which sites have sent none."""
+    owners = found.owners | ({"all owners": found.total} if found.total and len(found.owners) > 1 else {})
+    rows = [[name, f"{own.images:,}", interval(own.accuracy)] for name, own in owners.items()]
+    tables = [_first(Rows(INTERVALS, ("owner", "images", "accuracy"), rows), MOST_ROWS)]
+    tables += of_classes(found.classes, MOST_ROWS)
+    lines = [f"warning: {warning}" for warning in found.warnings]
+    lines += [f"No scores came from {listed(found.without_scores)}."] if found.without_scores else []
+    if found.left_out:
+        lines.append(
+            f"Not scored: {counted(found.left_out, 'image')} that the model has learned from, or of their groups."
+        )
+    scores = Section("scores", f"run {found.run}", lines, details=[table for table in tables if table.rows])
+    if not found.total:
+        return Document(found.run, ["Result: no site has sent scores."], sections=[scores])
+    verdict = f"Result: the model is right on {interval(found.total.accuracy, ' %')}"
+    verdict += f" of {counted(found.total.images, 'image')}.{_after_review(found.review)}"
+    verdict += _weakest_class(found.classes)
+    verdict += _weakest_part("owner", {name: own.accuracy for name, own in found.owners.items()})
+    advice = "Next: each owner can see its mistakes at its site."
+    command = Command("evaluate", "MODEL", "site.yaml", Flag("html"))
+    return Document(found.run, [verdict], sections=[scores], advice=advice, commands=[command])
+
+
+def next_step(evaluation: Evaluation, typed: Typed) -> list[str]:
+    """A sentence, and then its commands. None of them trains on these images, which could then no longer test."""
+    if step := _score_again(evaluation):
+        return [step]
+    if evaluation.model.endswith(" (adapted)"):
+        serve = Command("serve", Advice(typed.model or "MODEL"))
+        return ["Next: if these scores are good enough, serve the model.", serve]
+    if not evaluation.mistakes:
+        return ["Next: no image is wrong, so make sure that the labels are not the answers of a model."]
+    reading = [Advice(options) for options in (typed.reading, evaluation.options_of_run) if options]
+    review = Command("review", Advice(typed.images), *reading)
+    advice = (
+        "Next: check the labels, and keep these images for testing. If the scores are too low, label others like them"
+    )
+    if typed.model is None or evaluation.objective != "single_label":
+        return [f"{advice}, and train on those too, with start_from.", review]
+    adapt = Command("adapt", Advice(typed.model), "OTHER_IMAGES", Advice(typed.reading), Flag("to", "adapted"))
+    return [f"{advice}, and adapt the model to those.", review, adapt]
+
+
 def interval(estimate: Estimate | None, unit: str = "") -> str:
     """A score in percent with its interval: `91.2 (88.0-93.6)`."""
     if estimate is None:
         return "–"
-    bounds = "unclear" if estimate.high - estimate.low >= _WIDEST else span(estimate).replace("100.0", "100")
+    bounds = span(estimate).replace("100.0", "100")
     return f"{percent(estimate.value, unit)} ({bounds})"
 
 
@@ -49,7 +138,7 @@ def heading(evaluation: Evaluation) -> str:
     return f"{evaluation.model} on {counted(scores.images, 'image')}{groups}"
 
 
-def overview(evaluation: Evaluation) -> Table:
+def overview(evaluation: Evaluation) -> Rows:
     """The main scores: on all images and on the unseen ones, and those of the second model."""
     rows = dict[str, Scores]()
     for role, own in (("first", evaluation), ("other", evaluation.other)):
@@ -67,7 +156,7 @@ def main_scores(evaluation: Evaluation, scores: Scores) -> dict[str, Estimate | 
     return {"accuracy": scores.accuracy, "balanced": scores.balanced_accuracy, "mean AUC": scores.auc}
 
 
-def of_classes(classes: Sequence[ScoresOfClass], most: int | None = None) -> list[Table]:
+def of_classes(classes: Sequence[ScoresOfClass], most: int | None = None) -> list[Rows]:
     """A row for each class. most: if there are more, those without images are left out, and the weakest come first.
 
     Labels with thresholds have two tables: how well their images are ranked, and what the thresholds give.
@@ -82,12 +171,24 @@ def of_classes(classes: Sequence[ScoresOfClass], most: int | None = None) -> lis
     if has_thresholds:
         counts = ("images", "unknown") if any(c.unknown for c in classes) else ("images",)
         tables = [(*counts, "AUC", "average precision"), ("threshold", "sensitivity", "specificity")]
-    return [Table((name, *head), [[c.name, *(_CELLS[title](c) for title in head)] for c in classes]) for head in tables]
+    cells = {head: [[c.name, *(_CELLS[title](c) for title in head)] for c in classes] for head in tables}
+    return [_first(Rows(INTERVALS, (name, *head), rows, by="class"), most) for head, rows in cells.items()]
 
 
-def by_column(evaluation: Evaluation) -> list[Table]:
-    """A table for each column of `--by`."""
-    return [_means(evaluation, name, parts) for name, parts in evaluation.by.items()]
+def of_unseen(evaluation: AnyEvaluation, most: int) -> list[Rows]:
+    """The tables of the classes, on the images that the model has not seen."""
+    return (
+        of_classes((evaluation.unseen or evaluation.scores).classes, most) if isinstance(evaluation, Evaluation) else []
+    )
+
+
+def _first(table: Rows, most: int | None) -> Rows:
+    if most is None or len(table.rows) <= most:
+        return table
+    more = advise(
+        "{}: the first {}, and {} more, which {} has", table.title, most, len(table.rows) - most, Flag("json")
+    )
+    return replace(table, title=more, rows=table.rows[:most])
 
 
 def sentences(evaluation: Evaluation) -> Iterator[str]:
@@ -129,69 +230,6 @@ def after_result(evaluation: AnyEvaluation) -> str:
         learner = "it or a later version" if _is_version_0(evaluation) else "it"
         return f", but {learner} has learned from these or their groups."
     return "." if evaluation.seen and evaluation.seen.is_complete else ". It may have learned from some of these."
-
-
-def next_step(evaluation: Evaluation, images: str = "IMAGES", model: str | None = "MODEL") -> list[str]:
-    """A sentence, and then its commands. images, model: as a command names them; None if it cannot be adapted."""
-    if step := _score_again(evaluation):
-        return [step]
-    if evaluation.model.endswith(" (adapted)"):
-        return ["Next: if these scores are good enough, serve the model.", Command("serve", Advice(model or "MODEL"))]
-    if not evaluation.mistakes:
-        return ["Next: no image is wrong, so make sure that the labels are not the answers of a model."]
-    review = Command("review", Advice(images)) + f" {evaluation.options_of_run}".rstrip()
-    if model is None or evaluation.objective != "single_label":
-        return ["Next: check the labels. If they are right, train on these images too, with start_from.", review]
-    adapt = Command("adapt", Advice(model), Advice(images), Flag("to", "adapted"))
-    return ["Next: check the labels. If they are right, adapt the model to these images.", review, adapt]
-
-
-def print_evaluation(evaluation: Evaluation, console: Console) -> None:
-    """Print the tables, and then the sentences."""
-    tables = [overview(evaluation), *of_classes(evaluation.scores.classes, MOST_ROWS), *by_column(evaluation)]
-    print_scores(heading(evaluation), tables, list(sentences(evaluation)), console)
-
-
-def print_ending(verdict: str, step: Sequence[str], console: Console) -> None:
-    """Print the result and the next step. Commands are not wrapped, so that they can be copied."""
-    formatting.print_lines(console, "")
-    _print_sentences([verdict, step[0]], console)
-    for command in step[1:]:
-        formatting.print_lines(console, f"  {command}")
-
-
-def print_at_sites(found: EvaluationAtSites, console: Console) -> None:
-    """Print the scores that sites have sent, and which sites have sent none."""
-    owners = found.owners | ({"all owners": found.total} if found.total and len(found.owners) > 1 else {})
-    rows = [[name, f"{own.images:,}", interval(own.accuracy)] for name, own in owners.items()]
-    tables = [Table(("owner", "images", "accuracy"), rows), *of_classes(found.classes, MOST_ROWS)]
-    lines = [f"warning: {warning}" for warning in found.warnings]
-    lines += [f"No scores came from {listed(found.without_scores)}."] if found.without_scores else []
-    print_scores(f"run {found.run}", [table for table in tables if table.rows], lines, console)
-    if found.total:
-        verdict = f"Result: the model is right on {interval(found.total.accuracy, ' %')}"
-        verdict += f" of {counted(found.total.images, 'image')}.{_after_review(found.review)}"
-        verdict += _weakest_class(found.classes)
-        verdict += _weakest_part("owner", {name: own.accuracy for name, own in found.owners.items()})
-        step = "Next: each owner can see its mistakes at its site."
-        print_ending(verdict, [step, Command("evaluate", "MODEL", "site.yaml", Flag("html"))], console)
-
-
-def print_scores(title: str, tables: Sequence[Table], lines: Sequence[str], console: Console) -> None:
-    """Print tables of scores below a title, and then some sentences."""
-    formatting.print_lines(console, f"{title}\nin percent, with 95 % intervals\n")
-    for table in tables:
-        console.print(formatting.table(table.head, table.rows[:MOST_ROWS]))
-        more = len(table.rows) - MOST_ROWS
-        formatting.print_lines(
-            console, advise("and {} more, which {} has\n", f"{more:,}", Flag("json")) if more > 0 else ""
-        )
-    _print_sentences(lines, console)
-
-
-def _print_sentences(lines: Sequence[str], console: Console) -> None:
-    for line in lines:
-        formatting.print_lines(console, "\n".join(formatting.wrapped(plain(line), console.width, "  ")))
 
 
 def _after_review(review: Review | None) -> str:
@@ -252,9 +290,9 @@ def _weakest_part(column: str, parts: Mapping[str, Estimate]) -> str:
     return f" By {column}, the weakest row is {value!r}, with {interval(parts[value], ' %')}."
 
 
-def _means(evaluation: Evaluation, name: str, parts: Mapping[str, Scores]) -> Table:
+def _means(evaluation: Evaluation, name: str, parts: Mapping[str, Scores]) -> Rows:
     rows = [[part, f"{s.images:,}", *map(interval, main_scores(evaluation, s).values())] for part, s in parts.items()]
-    return Table((name, "images", *main_scores(evaluation, evaluation.scores)), rows)
+    return Rows(INTERVALS, (name, "images", *main_scores(evaluation, evaluation.scores)), rows)
 
 
 def _caveats(evaluation: Evaluation, subject: str) -> Iterator[str]:

@@ -1,0 +1,110 @@
+"""What a report consists of. `as_text`, `as_markdown` and `html` render it, so none of its text is escaped."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+from quorate.schemas.advice import Advice
+
+Row = Sequence[str]
+
+
+@dataclass(frozen=True)
+class Rows:
+    """A table whose first column has names.
+
+    total: a last row that sums the others up, if there is one. by: what a row stands for.
+    text: the places of further columns of text; all others have numbers.
+    """
+
+    title: str
+    head: Row
+    rows: Sequence[Row]
+    total: Row = ()
+    by: str = "owner"
+    text: Sequence[int] = ()
+
+    @property
+    def all(self) -> list[Row]:
+        """The rows with the total."""
+        return [*self.rows, *filter(None, [self.total])]
+
+
+@dataclass(frozen=True)
+class Section:
+    """One subject of a report.
+
+    key: its anchor in the page, and the name of its figures there. table: one that is always open. details: tables
+    that a page folds and a notebook leaves out. note: whole sentences that explain the figures, for pages and cards.
+    role: its place on a page. The worries stand in a box, below the first screen and what leads.
+    """
+
+    key: str
+    title: str
+    sentences: Sequence[str] = ()
+    table: Rows | None = None
+    details: Sequence[Rows] = ()
+    note: str = ""
+    role: Literal["lead", "worry", "answer", "background"] = "answer"
+
+    def __bool__(self) -> bool:
+        return bool(self.sentences or self.table or self.details)
+
+
+@dataclass(frozen=True)
+class Fact:
+    """A score that a page repeats in large type. below: a few words under it."""
+
+    name: str
+    value: str
+    below: str = ""
+
+
+@dataclass(frozen=True)
+class Point:
+    """A reader's question, and the answer in whole sentences."""
+
+    label: str
+    text: str
+
+
+@dataclass(frozen=True)
+class Document:
+    """A report. Its first screen has the result, the facts and the points.
+
+    result: whole sentences, the answer first. remarks: further ones, which follow the first screen.
+    answers, worries: what the short text tells in place of the sections.
+    advice: a sentence on what to do next, which the commands carry out.
+    """
+
+    title: str
+    result: Sequence[str]
+    facts: Sequence[Fact] = ()
+    points: Sequence[Point] = ()
+    sections: Sequence[Section] = ()
+    remarks: Sequence[str] = ()
+    answers: Sequence[str] = ()
+    worries: Sequence[str] = ()
+    advice: str = ""
+    commands: Sequence[str] = ()
+
+    @property
+    def first_screen(self) -> list[str]:
+        """The result and the points, as paragraphs."""
+        return [*self.result, *(f"{point.label} {point.text}" for point in self.points)]
+
+
+def capital(text: str) -> str:
+    """The text with a capital first letter, unless it begins with a file name or a key. Advice keeps its values."""
+    if not re.match(r"[a-z-]+[,:]?(\s|$)", text):
+        return text
+    if type(text) is Advice:
+        first, *others = text.parts
+        return Advice(capital(first), *others)
+    return text if isinstance(text, Advice) else text[0].upper() + text[1:]
+
+
+def sentence(text: str) -> str:
+    """The text with a capital and a full stop."""
+    return capital(text) + ("" if text.endswith(".") else ".")
