@@ -63,7 +63,7 @@ def test_versions_are_judged_in_their_order_and_the_earlier_one_wins_a_tie():
     state = validation.judge(state, awaited={5})
     assert (state.best.version, state.since_best, len(state.pending)) == (0, 0, 3)
     state = validation.judge(validation.add(state, 5, "", 0.8), awaited=())  # nobody has evaluated version 10
-    assert (state.best.version, state.best.accuracy([""]), state.since_best, state.pending) == (5, 0.5, 1, ())
+    assert (state.best.version, state.best.value(state.best), state.since_best, state.pending) == (5, 0.5, 1, ())
 
 
 def test_a_silent_site_does_not_make_a_version_the_best():

@@ -84,6 +84,7 @@ class PageData:
     """
 
     timeline: RunTimeline
+    events: Sequence[Event]
     started: Mapping[str, Any]
     described: Mapping[str, Any]
     accuracy: Accuracies
@@ -130,6 +131,7 @@ def page_data(timeline: RunTimeline, events: Sequence[Event]) -> PageData:
     curves = partial(_curves, versions, times)
     return PageData(
         timeline=timeline,
+        events=events,
         started=dict(totals.started),
         described=dict(totals.described),
         accuracy=accuracy,

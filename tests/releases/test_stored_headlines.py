@@ -1,0 +1,29 @@
+"""A stored report gets its headline when it is read, and keeps its other figures."""
+
+import json
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from quorate.orchestrator.storage.run_folder import read_report
+from tests.releases.test_stored_samples import FORMATS
+
+
+@pytest.mark.parametrize("sample", [sample for _, _, sample, _ in FORMATS.values()])
+def test_a_stored_report_has_a_headline(sample, tmp_path):
+    with tarfile.open(Path(__file__).with_name(f"{sample}.tar.xz")) as archive:
+        archive.extractall(tmp_path, [m for m in archive if m.name.endswith(("/report.json", "/journal.jsonl"))])
+    files = sorted(tmp_path.rglob("report.json"))
+    assert files
+    for file in files:
+        stored, report = json.loads(file.read_text()), read_report(file)
+        assert report.accuracy.mean == stored["accuracy"]["mean"]
+        if report.accuracy.mean is not None:
+            assert report.headline.images and report.headline.score, file
+        if report.overall:
+            assert dict(report.headline.score) == pytest.approx(dict(report.overall.accuracy))
+        if report.ranking:
+            assert dict(report.headline.score) == pytest.approx(dict(report.ranking.auc))
+        if report.best:
+            assert report.best.validation == stored["best"]["validation"]

@@ -1,0 +1,93 @@
+"""A run, its sites and `evaluate` state the same headline for the same images."""
+
+import csv
+import json
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+import quorate
+from quorate.cli.app import quorate as cli
+from quorate.orchestrator.storage.journal import read_journal
+from quorate.reports.site_results import own_scores
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.workers.governance.kept_results import KeptResults
+from tests.support.findings import FINDINGS, Hospitals, draw
+from tests.support.site_federation import TOY
+
+pytestmark = pytest.mark.slow
+
+BRIEF = {"use_all_labels": False, "rounds": {"versions": 3}, "evaluate": {"every": 1, "alone": False}}
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def trained(objective, images_by_owner, per_patient=1):
+    """Run on faint findings, so that the model makes mistakes. The last fifth of each owner tests.
+
+    Return the result, and what `evaluate` finds on those test images.
+    """
+    rows = []
+    for seed, (owner, count) in enumerate(images_by_owner.items()):
+        files, truth = draw(owner, count, seed=seed, contrast=12)
+        for place, (file, has) in enumerate(zip(files, truth, strict=True)):
+            split = ("train", "train", "train", "val", "test")[5 * place // count]
+            row = {"path": file, "owner": owner, "patient": f"{owner}{place // per_patient}", "split": split}
+            labels = dict(zip(FINDINGS, has.astype(int), strict=True))
+            rows.append(row | (labels if objective == "multi_label" else {"label": FINDINGS[int(has[0])]}))
+    with Path("labels.csv").open("w", newline="") as file:
+        table = csv.DictWriter(file, rows[0])
+        table.writeheader()
+        table.writerows(rows)
+    params = {"file": "labels.csv", "group_column": "patient", "split_column": "split", "client_column": "owner"}
+    params |= {"label_columns": list(FINDINGS)} if objective == "multi_label" else {}
+    data = {"name": "csv", "params": params}
+    asked = {"name": "r", "objective": objective, "model": {"backbone": TOY}, "method": "logistic", "data": data}
+    result = quorate.run(asked | BRIEF, verbose=False)
+    return result, quorate.evaluate(result, result.folder / "experiment.yaml")
+
+
+@pytest.mark.parametrize(("objective", "measure"), [("single_label", "accuracy"), ("multi_label", "AUC")])
+def test_a_run_and_evaluate_have_the_same_headline(objective, measure):
+    result, evaluation = trained(objective, {"north": 300, "south": 60}, per_patient=3)
+    of_run, of_evaluate = result.headline, evaluation.headline
+    for headline in (of_run, of_evaluate):
+        assert (headline.measure, headline.images, headline.units) == (measure, 72, pytest.approx(24))
+    assert 0.5 < of_run.value < 1
+    # A run ranks the images of several owners by histograms, and knows only each owner's own variance.
+    slack = 0.01 if measure == "AUC" else 1e-12
+    assert dict(of_run.score) == pytest.approx(dict(of_evaluate.score), abs=slack)
+    assert result.details.best.score == measure.lower()
+
+
+def test_the_validation_score_of_the_best_version_is_over_all_validation_images():
+    result, _ = trained("single_label", {"north": 300, "south": 15})
+    known = Evaluations(read_journal(result.folder))
+    owners = [known.reported(version, "validation") for version in sorted(known.facts)]
+    scores = [round((60 * own["north"] + 3 * own["south"]) / 63, 6) for own in owners]
+    best = result.details.best
+    assert (best.version, best.validation) == (scores.index(max(scores)), pytest.approx(max(scores)))
+    assert best.headline == result.best.headline
+
+
+def test_a_score_of_18_images_names_them_and_its_interval_wherever_it_is_shown():
+    result, _ = trained("single_label", dict.fromkeys(("north", "south", "west"), 30))
+    headline = result.headline
+    assert headline.images == 18
+    assert str(headline) in " ".join(CliRunner().invoke(cli, ["report", "r"]).stdout.split())
+    assert f"{headline.cell} 18 " in " ".join(CliRunner().invoke(cli, ["runs"]).stdout.split())
+    assert str(headline) in repr(result)
+    (listed,) = json.loads(CliRunner().invoke(cli, ["runs", "--json"]).stdout)
+    assert listed["headline"] == headline.model_dump(mode="json")
+
+
+def test_the_only_site_of_a_run_has_its_headline(tmp_path, monkeypatch):
+    headline = Hospitals(tmp_path, {"north": FINDINGS}, contrast=12).run(**BRIEF).report.headline
+    (row,) = own_scores(KeptResults(tmp_path / "north" / "private"))
+    assert row["headline"] == headline.model_dump(mode="json") and row["images"] == headline.images == 12
+    monkeypatch.chdir(tmp_path / "north")
+    assert str(headline) in " ".join(CliRunner().invoke(cli, ["runs"]).stdout.split())
