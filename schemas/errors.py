@@ -59,6 +59,10 @@ class PluginError(ConfigError):
     """A plugin is unknown, cannot be loaded, or does not accept its parameters."""
 
 
+class ModelNotChosen(ConfigError):
+    """A run was scored with other models than its default one, so the user must choose."""
+
+
 class WeightsUnavailable(ConfigError):
     """A machine does not have the weights of a backbone.
 
@@ -220,6 +224,12 @@ class AggregationError(RunFailed):
     """The updates of a round could not be merged, or every distillation of the run has failed."""
 
     code = "merge_failed"
+
+
+class LabelsExchanged(RunFailed):
+    """Owners give the same images different labels, and one model cannot serve both sides."""
+
+    code = "labels_exchanged"
 
 
 class PluginCrashed(RunFailed):

@@ -82,7 +82,8 @@ quorate compare first with-gda
 ```
 
 Each method brings its [best settings](reference/experiment.md#defaults). Quorate tells you if a parameter has no
-effect, unless that depends on your data, as with a `batch` above every owner's number of images.
+effect, unless that depends on your data, as with a `batch` above every owner's number of images. The settings
+include the split, so use [one call](compare.md) for a fair comparison.
 
 ## Where to start
 

@@ -19,7 +19,7 @@ from quorate.api.functions import read
 from quorate.infra import plugins, settings
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, LabelsExchanged
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.names import reading
 
@@ -83,7 +83,7 @@ def on_outside_images(experiment: Experiment) -> WithHits:
     tests = {owner.name: sorted(owner.glob("*/*")) for owner in sorted(outside.iterdir())}
     found = WithHits(images=sum(map(len, tests.values())))
     with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
-        run = quorate.run(experiment, verbose=False).folder
+        run = _trained(experiment)
         answers = [_answers(run, owner, files) for owner, files in tests.items()]
     found["joint"] = fmean(map(accuracy, answers, tests.values(), strict=True))
     hits = (_hits(*pair) for pair in zip(answers, tests.values(), strict=True))
@@ -91,6 +91,16 @@ def on_outside_images(experiment: Experiment) -> WithHits:
     if experiment.method.name == "logistic" and not experiment.evaluate.personal:
         found["pooled"] = _pooled(experiment, list(tests.values()))
     return found
+
+
+def _trained(experiment: Experiment) -> Path:
+    """The folder of the run. One table measures what exchanged labels cost a joint model, so that failure counts."""
+    try:
+        quorate.run(experiment, name="measured", verbose=False)
+    except quorate.RunFailed as e:
+        if e.code != LabelsExchanged.code:
+            raise
+    return Path("runs", "measured")
 
 
 def _answers(run: Path, owner: str, files: Sequence[Path]) -> list[str]:

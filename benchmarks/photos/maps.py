@@ -132,7 +132,9 @@ def _with_cross(file: Path, draw: np.random.Generator) -> Trial:
 
 def measure(result: quorate.Result, trials: list[Trial]) -> dict[str, float]:
     """The means over the trials. `cost`: the CPU time of a prediction and its drawn map, in predictions."""
-    mapper, found, draw = Mapper(result._classifier), defaultdict[str, list[float]](list), np.random.default_rng(0)
+    mapper = Mapper(result._classifier, is_trial=True)
+    found = defaultdict[str, list[float]](list)
+    draw = np.random.default_rng(0)
     others = {"without embedding": without_embedding(mapper)} if mapper.model.facts.inner_blocks else {}
     for seed, (image, name, truth) in enumerate(trials):
         others["random head"] = with_random_head(mapper, seed)

@@ -57,7 +57,8 @@ def main(sets: Path, out: Path, tasks: tuple[str, ...], backbone: str, method: s
 
 def hits(result: quorate.Result, some: list[Trial]) -> dict[str, float]:
     """How many maps have their hottest patch on the evidence."""
-    mapper, found = Mapper(result._classifier), defaultdict[str, float](float, count=len(some))
+    mapper = Mapper(result._classifier, is_trial=True)
+    found = defaultdict[str, float](float, count=len(some))
     for image, name, truth in some:
         assert truth is not None
         heat = mapper(pixels := result.model.preprocess(image), name).heat

@@ -11,9 +11,10 @@ exchange two of many classes that zero-shot does not know.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from math import log, sqrt
+from statistics import fmean
 
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.scores._paired import Paired, quantile
@@ -28,6 +29,9 @@ CLEAR = 0.75
 
 FEWEST = 4
 """Test images of the exchanged classes that an owner needs to be on a side."""
+
+GUESSING = 0.6
+"""A joint model that is right less often than this, on average over two sides, cannot serve both."""
 
 Cycle = tuple[int, ...]
 """Classes of which each is taken for the next, and the last for the first. The smallest comes first."""
@@ -86,11 +90,53 @@ class Matrix:
 
 def contradictions(evaluations: Evaluations, version: int) -> tuple[Contradiction, ...]:
     """The contradictions that the scores of a version show."""
-    names = evaluations.classes
+    return _among(evaluations, version, *_matrices(evaluations, version))
+
+
+def exchanges(evaluations: Evaluations, version: int, trained: Collection[str]) -> list[Contradiction]:
+    """The contradictions that are sure enough to stop a run. trained: the owners that the version has learned from.
+
+    A model may cross two classes on a kind of image that it does not know. So either the joint model must have failed
+    to learn both sides, or zero-shot must get the other classes right at both.
+    """
     joint, zero_shot = (
-        {owner: Matrix(p, len(names)) for owner, p in sorted(reported.items()) if p.cells}
-        for reported in (evaluations.predictions.get(version, {}), evaluations.zero_shot_predictions)
+        {owner: matrix for owner, matrix in matrices.items() if owner in trained}
+        for matrices in _matrices(evaluations, version)
     )
+    sure = []
+    for found in _among(evaluations, version, joint, zero_shot):
+        cycle = tuple(map(evaluations.classes.index, found.classes))
+        sides = (found.fewer, found.more) if found.more else [(owner,) for owner in found.fewer]
+        shares = [_share_right(joint, side, cycle, among=cycle) for side in sides]
+        is_unlearned = all(share is not None for share in shares) and fmean(s or 0 for s in shares) < GUESSING
+        others = set(range(len(evaluations.classes))) - set(cycle)
+        knows_others = len(others) > 1 and all((_share_right(zero_shot, s, others) or 0) >= CLEAR for s in sides)
+        if cycle and len(sides) > 1 and (is_unlearned or (knows_others and found.zero_shot_agrees_with)):
+            sure.append(found)
+    return sure
+
+
+def _share_right(
+    matrices: Mapping[str, Matrix], owners: Iterable[str], classes: Collection[int], among: Collection[int] = ()
+) -> float | None:
+    """Of these owners' images of the classes; None if there are none. among: count only these answers."""
+    rows = [(c, matrices[o].rows.get(c, Counter())) for o in owners if o in matrices for c in classes]
+    images = sum(row[taken] for _, row in rows for taken in among or row)
+    return sum(row[c] for c, row in rows) / images if images else None
+
+
+def _matrices(evaluations: Evaluations, version: int) -> list[dict[str, Matrix]]:
+    """Those of the joint model and those of zero-shot, by owner."""
+    return [
+        {owner: Matrix(p, len(evaluations.classes)) for owner, p in sorted(reported.items()) if p.cells}
+        for reported in (evaluations.predictions.get(version, {}), evaluations.zero_shot_predictions)
+    ]
+
+
+def _among(
+    evaluations: Evaluations, version: int, joint: Mapping[str, Matrix], zero_shot: Mapping[str, Matrix]
+) -> tuple[Contradiction, ...]:
+    names = evaluations.classes
     found: dict[frozenset[int], Contradiction] = {}
     for matrices in (joint, zero_shot):
         for cycle in sorted({cycle for matrix in matrices.values() for cycle in matrix.cycles}):

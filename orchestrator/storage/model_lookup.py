@@ -28,7 +28,6 @@ from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, SettingsError
 from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.short_names import owner_id
-from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.site_file import site_here, waiting_hint
@@ -86,9 +85,7 @@ def with_own_model(wanted: Wanted) -> Wanted:
     plain = _without_suffix(wanted)
     site = None if plain.client or plain.best or plain.error_rate or search(wanted) else site_here(wanted.site)
     owner = site and KeptResults(site.private).predicting_owner(_run_name(plain.run), plain.version)
-    if not owner or wanted.group not in (None, ALL):
-        return wanted
-    return replace(wanted, group=None) if wanted.group else replace(wanted, client=owner, is_implied=True)
+    return replace(wanted, client=owner, is_implied=True) if owner and not wanted.group else wanted
 
 
 def search(

@@ -23,5 +23,5 @@ def map_rows(model: Classifier, images: Images, of: str | None) -> list[dict[str
             column = int(found.argmax()) if of is None else classes.index(of)
             made = mapper(read_input(file, model.features.backbone)[1], classes[column])
             answer = {"class": classes[column], "probability": float(found[column])}
-            rows.append(answer | {"image": made.image, "map": made.heat, "warning": mapper.warning})
+            rows.append(answer | {"image": made.image, "map": made.heat, "warning": None})
     return rows

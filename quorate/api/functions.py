@@ -78,7 +78,7 @@ def run(
     from quorate.orchestrator.experiment.loader import resolve_document  # noqa: PLC0415
     from quorate.orchestrator.launching import launcher  # noqa: PLC0415
 
-    document, base = _document(experiment, name, changes)
+    document, base = document_of(experiment, name, changes)
     with standard_settings(), _settings_for(document):
         found = resolve_document(document, base)
         report, folder = launcher.launch(found, name=name, quiet=not verbose, verbose=verbose == 2, callback=callback)
@@ -137,6 +137,7 @@ def load(
     group, client: other names for `variant` and `owner`.
 
     With `variant="visitors"`, the result predicts with that model, but its scores are still those of the main model.
+    If the run was scored with the owners' own models, predicting needs an `owner`, or a `variant` such as "all".
     After a private run, a site predicts with its personal model, and `variant="all"` takes the joint one. An export has
     the personal model only if you name the owner.
 
@@ -208,6 +209,8 @@ def evaluate(
     by: str | Sequence[str] = (),
     against: str | Path | Result | None = None,
     html: str | Path | None = None,
+    attach: bool = False,
+    unseen: bool = False,
     layout: str | Sequence[str] = (),
     exclude: str | Sequence[str] = (),
     columns: Mapping[str, str | int | None] | None = None,
@@ -227,13 +230,15 @@ def evaluate(
     model: a run, an export or an adapter file; or a result of `load`, which chooses a variant, an owner or a version.
     by: columns to split the scores by: those of the table, `owner`, or DICOM tags.
     against: a second model, to test the difference on the same images. html: a file for the page.
+    attach: keep the result with the model's run, whose reports then begin with it. unseen: with `attach`, you know that
+    the model has learned from none of the images; after a run at sites, Quorate cannot check that.
     layout, exclude, columns, root, encoding, rename, roles, unknown, match, keep, drop: as in `init`.
     Raises ConfigError, DataError.
     """
     logs.set_up_library()
     from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
     from quorate.discovery.reading import Choices  # noqa: PLC0415
-    from quorate.use.scoring import evaluation  # noqa: PLC0415
+    from quorate.use.scoring import attaching, evaluation  # noqa: PLC0415
 
     choices = Choices.checked(
         layout,
@@ -251,7 +256,12 @@ def evaluate(
     site = model._wanted.site if isinstance(model, Result) else None
     with standard_settings(), ExitStack() as stack:
         models = _compared(_opened(model, stack, as_predicting=True), against, stack)
+        for opened in models:
+            opened.require_scored()
+        folder = attaching.folder_for(models[0]) if attach else None
         found = evaluation.evaluate(models, _labelled(images), choices, [by] if isinstance(by, str) else by, site)
+        if folder:
+            print_note(attaching.attach(found, models[0], _labelled(images), folder, is_unseen=unseen))
     if html is not None:
         evaluation.write_page(shortened(found, read_short_names(models[0].file.parent)), Path(html).expanduser())
     return found
@@ -360,7 +370,7 @@ def check(experiment: Source, **changes: Any) -> Findings:
     from quorate.orchestrator.experiment.preflight import checked_plan  # noqa: PLC0415
 
     findings = Findings(quiet=True)
-    document, base = _document(experiment, None, changes)
+    document, base = document_of(experiment, None, changes)
     with standard_settings(), _settings_for(document):
         environment = settings.read()
         found = resolve_document(document, base)
@@ -378,10 +388,10 @@ def resolved(experiment: Source, name: str | None, changes: Mapping[str, Any]) -
     """The experiment with its changes. name: of one in a dict that has none. Raises ConfigError."""
     from quorate.orchestrator.experiment.loader import resolve_document  # noqa: PLC0415
 
-    return resolve_document(*_document(experiment, name, changes))
+    return resolve_document(*document_of(experiment, name, changes))
 
 
-def _document(experiment: Source, name: str | None, changes: Mapping[str, Any]) -> tuple[Document, Path]:
+def document_of(experiment: Source, name: str | None, changes: Mapping[str, Any]) -> tuple[Document, Path]:
     """The values of an experiment with its changes, and the folder at which its paths start."""
     path, folder = _path(experiment), Path.cwd()
     if path is not None:

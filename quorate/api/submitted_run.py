@@ -17,7 +17,16 @@ from quorate.orchestrator.service.overview import actions_here, obstacle
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_short_names
 from quorate.schemas.advice import Command
-from quorate.schemas.errors import AggregationError, Cancelled, CannotResume, ConfigError, QuorumError, RunFailed
+from quorate.schemas.errors import (
+    AggregationError,
+    Cancelled,
+    CannotResume,
+    ConfigError,
+    LabelsExchanged,
+    PluginCrashed,
+    QuorumError,
+    RunFailed,
+)
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.report import Report
 
@@ -31,7 +40,9 @@ REPEAT_S = 1.0
 def finished_result(report: Report, folder: Path) -> Result:
     """Return the result of a run that has ended. Raises RunFailed (Cancelled) unless it has finished."""
     if report.status != "finished":
-        kinds = {kind.code: kind for kind in (QuorumError, AggregationError, CannotResume)}
+        kinds = {
+            kind.code: kind for kind in (QuorumError, AggregationError, CannotResume, LabelsExchanged, PluginCrashed)
+        }
         error = Cancelled if report.status == "cancelled" else kinds.get(report.code, RunFailed)
         reason = shortened(report.reason, read_short_names(folder))
         raise error(reason or f"run {report.run} was {report.status}", hint=f"see quorate.load({report.run!r})")

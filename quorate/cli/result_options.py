@@ -15,7 +15,7 @@ from quorate.infra.libraries import loading_torch
 from quorate.infra.terminal.formatting import print_note
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.background import Background
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, ModelNotChosen
 from quorate.use.result_lookup import Found, find_result
 
 if TYPE_CHECKING:
@@ -68,10 +68,18 @@ def opened_model(
 
     use_exact_arithmetic()
     with open_other(wanted, against) if against else open_model(wanted) as opened:
+        if against and (error := opened.missing_choice):
+            raise ModelNotChosen(error.message, hint=_for_second_model(error.hint))
+        if classifies or opened.adapter.facts.objective == "captions":  # or else a search uses only the backbone
+            opened.require_scored()
         notes = opened.notes_on_choice if against or not classifies else opened.notes
         for note in notes if verbose else _in_brief(notes):
-            print_note("--against: " + re.sub(r"--(owner|variant)\b", r"--against-\1", note) if against else note)
+            print_note("--against: " + _for_second_model(note) if against else note)
         yield opened
+
+
+def _for_second_model(text: str) -> str:
+    return re.sub(r"--(owner|variant)\b", r"--against-\1", text)
 
 
 def _in_brief(notes: Sequence[str]) -> Iterator[str]:

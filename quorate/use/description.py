@@ -13,17 +13,18 @@ from quorate.infra.disk.file_status import is_dir, matching
 from quorate.infra.plugins import plugin_class
 from quorate.infra.terminal.formatting import listed, percent
 from quorate.learning.inference.adapter_file import Adapter, by_group, personal_steps, read_adapter
-from quorate.orchestrator.outcome import private_scores, summary
-from quorate.orchestrator.outcome._sentences import MOST_NAMED, headline
+from quorate.orchestrator.outcome import summary
+from quorate.orchestrator.outcome._sentences import MOST_NAMED
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_beginning, read_ends, read_journal, read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.snapshots import is_snapshot
 from quorate.reports.next_steps import owner_option
 from quorate.schemas.adapter import AdapterFacts
-from quorate.schemas.advice import Flag
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.background import Background
 from quorate.schemas.base import Frozen
+from quorate.schemas.errors import ModelNotChosen
 from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.from_events.measure import owner_scores
 from quorate.schemas.from_events.short_names import shortened
@@ -110,6 +111,23 @@ def note_on(adapter: Adapter, source: Source, description: Description) -> str:
     return Background(note, gist) if description.is_scored else note
 
 
+def missing_choice(adapter: Adapter, source: Source, description: Description | None) -> ModelNotChosen | None:
+    """The error for a model that nobody has named, and that its run was not scored with.
+
+    An export with a single model needs no choice, because whoever wrote it has made one.
+    """
+    facts, wanted = adapter.facts, source.wanted
+    if description is None or description.is_scored or wanted.group or wanted.client:
+        return None
+    if source.report is None and _of_export(facts, source) and not is_dir(source.file.parent / CLIENTS):
+        return None
+    run = run_folder.present_name(facts, source.file)
+    message = f"run {run} was scored with the owners' own models, not with {description.model}"
+    owners = shortened(_way_to_owners(facts, source), read_short_names(source.file.parent))
+    default = Flag("variant", facts.group or ALL)
+    return ModelNotChosen(message, hint=advise("{}; {} takes {}", owners, default, description.model))
+
+
 def _described(adapter: Adapter, source: Source) -> Description | None:
     facts, report = adapter.facts, source.report
     if facts.client:
@@ -157,10 +175,9 @@ def _of_owners(report: Report | None, owners: Iterable[str]) -> str:
         return "its score is in the report of its run"
     final = {owner: score for owner, score in owner_scores(report).final.items() if score is not None}
     own = {owner: final[owner] for owner in sorted(owners) if owner in final}
-    if len(own) == len(final) > 1:
-        return _score(report, headline(report)[1], "the owners' test images")
-    if not own and report.noisy_scores:
-        return f"it has {private_scores.headline(report.noisy_scores)}"
+    is_of_all = len(own) == len(final) > 1 or (not own and report.noisy_scores)
+    if is_of_all or report.headline.unstated == "near_copies":
+        return f"its {report.headline.name} is {report.headline}"
     return _mean(report, own, "the test images of")
 
 

@@ -21,7 +21,7 @@ from quorate.orchestrator.storage.whole_models import with_fold_models
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.background import Background
-from quorate.schemas.errors import ConfigError, WeightsUnavailable
+from quorate.schemas.errors import ConfigError, ModelNotChosen, WeightsUnavailable
 from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import ALL, VISITORS
@@ -30,7 +30,7 @@ from quorate.schemas.report import Report
 from quorate.schemas.scores._doubt import FEWEST_DISTANCES
 from quorate.use import backbone_copy
 from quorate.use.client_model import adapter_for
-from quorate.use.description import Description, Source, describe, note_on
+from quorate.use.description import Description, Source, describe, missing_choice, note_on
 from quorate.use.result_lookup import find_result
 
 Check = Callable[[AdapterFacts], None]
@@ -45,6 +45,7 @@ class Opened:
     beside it. wanted: the options that it was opened with. notes_on_choice: which model this is, if that may
     surprise. notes_on_use: what to know about its answers. Each note is a line.
     description: which model this is and its score, if its run has several. The notes have that too.
+    notes_on_state: those of the choice that say if its run has failed, or still lacks sites.
     """
 
     classifier: Classifier
@@ -54,6 +55,13 @@ class Opened:
     notes_on_choice: tuple[str, ...]
     notes_on_use: tuple[str, ...]
     description: Description | None = None
+    notes_on_state: tuple[str, ...] = ()
+    missing_choice: ModelNotChosen | None = None
+
+    def require_scored(self) -> None:
+        """Raise ModelNotChosen unless the run was scored with this model, or the user has named it."""
+        if self.missing_choice:
+            raise self.missing_choice
 
     @property
     def notes(self) -> tuple[str, ...]:
@@ -101,7 +109,6 @@ def open_other(wanted: Wanted, first: Opened) -> Iterator[Opened]:
     """As `open_model`, for the second model of a comparison.
 
     Unless an owner or a variant is wanted, it takes that of the first, if it has one and is of another run or version.
-    The variant ALL also names the joint model of a run without variants.
     """
     own = first.adapter.facts
     client = own.client or first.wanted.client
@@ -116,10 +123,6 @@ def open_other(wanted: Wanted, first: Opened) -> Iterator[Opened]:
         if not (wanted.client or wanted.group) and alike != wanted:
             with suppress(ConfigError):
                 other = stack.enter_context(open_model(alike, check))
-        elif wanted.group == ALL:
-            with suppress(ConfigError):
-                other = stack.enter_context(open_model(wanted))
-            wanted = replace(wanted, group=None)
         yield other or stack.enter_context(open_model(wanted))
 
 
@@ -135,8 +138,13 @@ def open_file(file: Path, wanted: Wanted, check: Check | None = None) -> Opened:
     which = [note_on(adapter, source, description)] if description else []
     report = source.report
     failure = [f"run {report.run} has failed: {report.reason}"] if report and report.status == "failed" else []
-    on_choice = (*failure, *early_notes(facts), *which, *threshold_notes(facts, wanted))
-    return Opened(model, adapter, file, wanted, on_choice, tuple(_notes(model, wanted, report)), description)
+    on_state = (*failure, *early_notes(facts))
+    on_choice = (*on_state, *which, *threshold_notes(facts, wanted))
+    on_use = tuple(_notes(model, source))
+    if wanted.group == ALL and not facts.group:  # it only confirms the shared model
+        wanted = replace(wanted, group=None)
+    missing = missing_choice(adapter, source, description)
+    return Opened(model, adapter, file, wanted, on_choice, on_use, description, on_state, missing)
 
 
 def site_weights(wanted: Wanted) -> AbstractContextManager[None]:
@@ -207,10 +215,15 @@ def threshold_notes(facts: AdapterFacts, wanted: Wanted) -> Iterator[str]:
     yield f"this model has no thresholds, so a label needs over 50 %, which a rare one seldom reaches; {cure}"
 
 
-def _notes(model: Classifier, wanted: Wanted, report: Report | None) -> Iterator[str]:
+def _notes(model: Classifier, source: Source) -> Iterator[str]:
     facts = model.facts
+    wanted = source.wanted
     if facts.adaptations or facts.objective == "captions":
         return
+    if facts.images_in_folds:
+        refit = "refitted on all labels"
+        why = "its score is that of models that each left out the images they were tested on"
+        yield Background(f"this model was {refit}; {why}", refit)
     if facts.has_visitors and not facts.visitors_get and wanted.group != VISITORS:
         cure = (
             "train a run with start_from"
@@ -228,8 +241,13 @@ def _notes(model: Classifier, wanted: Wanted, report: Report | None) -> Iterator
             needs = "one class per image"
         elif wanted.group == VISITORS and not facts.group:
             needs = "the main model; the one for visitors never has it"
-        elif _may_get_flag(facts, report):
+        elif _may_get_flag(facts, source.report):
             needs = ""
+        elif _has_outline_at_site(model, source):
+            needs = (
+                f"{FEWEST_DISTANCES} validation images or patients at this site; the coordinator counts those of all "
+                "sites, so ask it for an export"
+            )
         elif facts.client:
             needs = (
                 f"{FEWEST_IMAGES} training images and {FEWEST_DISTANCES} validation or test images or patients, in a "
@@ -240,6 +258,12 @@ def _notes(model: Classifier, wanted: Wanted, report: Report | None) -> Iterator
         yield Background(f"this model has {lack} ({why})", lack)
     if facts.doubt and facts.doubt.why_no_promise:
         yield f"this model is unsure of every image: {facts.doubt.why_no_promise}"
+
+
+def _has_outline_at_site(model: Classifier, source: Source) -> bool:
+    """Whether this is a site's copy of a joint model, which lacks only the threshold for the flag."""
+    is_joint_copy = source.started.site and not (model.facts.client or source.started.experiment.get("privacy"))
+    return bool(is_joint_copy) and model._flags.has_outline
 
 
 def _may_get_flag(facts: AdapterFacts, report: Report | None) -> bool:

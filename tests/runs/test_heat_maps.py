@@ -19,7 +19,7 @@ import quorate
 from benchmarks.photos import resnet_maps
 from benchmarks.photos.maps import hottest_hidden, with_random_head
 from quorate.cli.app import quorate as cli
-from quorate.learning.inference.heat_maps import NOISY, ONE_SIDED, SEVERAL_LABELS, HeatMap, Mapper, median_of
+from quorate.learning.inference.heat_maps import HeatMap, Mapper, median_of
 from quorate.reports.html.map_pictures import pictures_of
 from quorate.use.predicting import maps_page
 from tests.support.marked_images import GRID, draw, marked, train
@@ -30,6 +30,7 @@ from tests.support.simulated_gpu import simulated_gpu
 pytestmark = pytest.mark.slow
 
 SEVERAL = {"data": {"name": "csv", "params": {"file": "several.csv"}}, "objective": "multi_label"}
+SMALL = {"backbone": {"name": "small"}}
 LORA = {"name": "lora", "params": {"lr": 0.02}}
 MODELS: dict[str, Callable[[], quorate.Result]] = {
     "logistic": lambda: train("logistic"),
@@ -77,7 +78,7 @@ def sections(page: Path) -> dict[str, list[tuple[str, str, str]]]:
     return {name: re.findall(figure, text) for name, text in parts}
 
 
-@pytest.mark.parametrize("name", MODELS)
+@pytest.mark.parametrize("name", [name for name in MODELS if name != "lora"])
 def test_the_hottest_patch_is_the_mark_and_the_answer_is_that_of_predict(name):
     images = [marked(200 + place, red=place) for place in PLACES]
     rows, answers = model(name).maps(images), model(name).answers(images)
@@ -87,7 +88,7 @@ def test_the_hottest_patch_is_the_mark_and_the_answer_is_that_of_predict(name):
     assert all(row["map"].dtype == np.float32 and row["map"].shape == (GRID, GRID) for row in rows)
 
 
-@pytest.mark.parametrize("name", ["logistic", "fedclip", "lora"])
+@pytest.mark.parametrize("name", ["logistic", "fedclip"])
 def test_hiding_the_hottest_tenth_costs_far_more_than_hiding_a_random_one(name):
     result, chance, drops = model(name), np.random.default_rng(0), []
     for place in range(0, GRID**2, 2):
@@ -100,41 +101,48 @@ def test_hiding_the_hottest_tenth_costs_far_more_than_hiding_a_random_one(name):
 
 
 @pytest.mark.parametrize("backbone", ["small", "tiny"])
-def test_the_maps_of_a_bundled_resnet_find_the_quarter_of_each_label(backbone):
+def test_occlusion_on_a_bundled_resnet_finds_the_quarter_of_each_label(backbone):
     draw = np.random.default_rng(1)
     scenes = [resnet_maps.shapes(number, resnet_maps.QUARTERS, draw) for number in range(200)]
     table = resnet_maps.save(scenes[:120], Path(f"{backbone}-shapes"))
     written = quorate.init(table, backbone=backbone, verbose=False)
     result = quorate.run(written, evaluate={"alone": False}, verbose=False)
+    mapper = Mapper(result._classifier, is_trial=True)
     for label, corner in ("disc", (0, 0)), ("wedge", (1, 1)):
-        rows = result.maps([image for image, masks in scenes[120:] if len(masks) == 2], of=label)
-        quarters = [tuple(place // 4 for place in divmod(row["map"].argmax(), 8)) for row in rows]
+        heats = [mapper(result.model.preprocess(image), label).heat for image, masks in scenes[120:] if len(masks) == 2]
+        quarters = [tuple(place // 4 for place in divmod(heat.argmax(), 8)) for heat in heats]
         assert quarters.count(corner) > (15 if backbone == "small" else 10), label  # of 20; chance gives 5
-        assert all(row["map"].shape == (8, 8) and abs(row["map"].mean()) < 1e-4 for row in rows)
-        assert all(row["map"].dtype == np.float32 and row["warning"] == SEVERAL_LABELS for row in rows)
+        assert all(heat.shape == (8, 8) and heat.dtype == np.float32 and abs(heat.mean()) < 1e-4 for heat in heats)
 
 
-@pytest.mark.parametrize("name", ["logistic", "lora"])
-def test_only_a_tuned_transformer_warns_wherever_its_map_appears(name, tmp_path):
-    warning = model(name).maps(marked(0, red=5))[0]["warning"]
-    assert warning == {"logistic": None, "lora": NOISY}[name]
-    assert predict(name, "images/a/red/1.png", "--maps", page := tmp_path / "maps.html").exit_code == 0
-    assert ("Do not trust" in page.read_text()) == bool(warning)
-    with served(model(name)._classifier) as client:
-        assert client.post("/map?class=red", content=saved(marked(0), "PNG")).json()["warning"] == warning
+def small_with_two_classes() -> quorate.Result:
+    shutil.copytree("images", "two", ignore=shutil.ignore_patterns("plain"))
+    return train("two", model=SMALL, data={"name": "folder", "params": {"root": "two"}, "partition": "by_domain"})
 
 
-def test_a_small_resnet_warns_that_one_of_two_classes_may_miss_its_evidence(tmp_path):
-    shutil.copytree("images", tmp_path / "two", ignore=shutil.ignore_patterns("plain"))
-    data = {"name": "folder", "params": {"root": str(tmp_path / "two")}, "partition": "by_domain"}
-    two = train("two", model={"backbone": {"name": "small"}}, data=data)
-    three = train("three", model={"backbone": {"name": "small"}})
-    assert [result.maps(marked(0, red=5))[0]["warning"] for result in (two, three)] == [ONE_SIDED, None]
+@pytest.mark.parametrize(
+    "made", [lambda: model("lora"), lambda: train("small-labels", model=SMALL, **SEVERAL), small_with_two_classes]
+)
+def test_maps_that_are_known_to_miss_the_evidence_are_refused_in_every_interface(made, tmp_path):
+    result = made()
+    with pytest.raises(quorate.ConfigError, match="miss the evidence") as caught:
+        result.maps(marked(0, red=5))
+    done = CliRunner().invoke(cli, ["predict", str(result.folder), "images", "--maps", str(tmp_path / "maps.html")])
+    assert str(done.exception) == str(caught.value) and not done.stdout and not any(tmp_path.iterdir())
+    with served(result._classifier) as client:
+        refused = client.post("/map?class=red", content=saved(marked(0), "PNG"))
+    assert (refused.status_code, refused.json()["error"]) == (400, str(caught.value))
+
+
+def test_a_small_resnet_with_three_classes_has_maps():
+    (row,) = train("three", model=SMALL).maps(marked(0, red=5))
+    assert row["map"].shape == (8, 8) and row["warning"] is None
 
 
 def test_the_maps_of_lora_come_from_the_tuned_tower():
     result = model("lora")
-    mapper, pixels = Mapper(result._classifier), result.model.preprocess(marked(500, red=5))[None]
+    mapper = Mapper(result._classifier, is_trial=True)
+    pixels = result.model.preprocess(marked(500, red=5))[None]
     towers = mapper.clip, result._classifier.features.backbone
     tuned, frozen = (mapper.head(tower.encode_images(pixels)) for tower in towers)
     torch.testing.assert_close(tuned, result.model.adapter.logits(pixels), atol=1e-3, rtol=1e-4)
@@ -173,7 +181,7 @@ def test_a_map_belongs_to_the_upright_crop():
     assert np.array_equal(row["image"], upright) and row["map"].argmax() == 1
 
 
-@pytest.mark.parametrize("name", ["logistic", "lora", "tiny"])
+@pytest.mark.parametrize("name", ["logistic", "tiny"])
 def test_a_gpu_gives_the_same_map(name):
     result = train(name, model={"backbone": {"name": name}}) if name == "tiny" else model(name)
     (expected,) = result.maps(image := marked(0, red=6))
@@ -255,10 +263,11 @@ def test_a_wrong_name_of_the_page_is_refused_at_once(file):
 )
 def test_a_model_without_maps_says_why_before_any_answer(method, keys, cause):
     result = train(cause.replace(" ", "-"), method, rounds={"versions": 2}, **keys)
-    done = CliRunner().invoke(cli, ["predict", str(result.folder), "images", "--plugin", TOY, "--maps", "no.html"])
+    options = ["--plugin", TOY, "--variant", "all", "--maps", "no.html"]
+    done = CliRunner().invoke(cli, ["predict", str(result.folder), "images", *options])
     assert isinstance(done.exception, quorate.ConfigError) and re.fullmatch(f".*{cause}.*", str(done.exception))
     assert not done.stdout and not Path("no.html").exists()
-    with served(result._classifier) as client:
+    with served(result._opened.classifier) as client:
         refused = client.post("/map?class=red", content=saved(marked(0), "PNG"))
     assert refused.status_code == 400 and cause in refused.json()["error"]
 

@@ -18,7 +18,7 @@ from quorate.learning.inference.classifier import Classifier
 from quorate.learning.methods.local_only import LocalOnly
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports import next_steps
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, ModelNotChosen
 from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.method_profile import profile_of
 from quorate.use.client_model import has_personal_models
@@ -91,6 +91,11 @@ def ran(method, name=None, **changes):
     return quorate.run(asked | more, name=name or method, verbose=False)
 
 
+def shared(method):
+    """The variant that names the model of a run which is no owner's own."""
+    return {"feddf": "heads", "licfl": "visitors", "user_centric": "visitors"}.get(method, "all")
+
+
 def done(line):
     ended = command(*shlex.split(line))
     assert ended.exit_code == 0, (line, ended.exception)
@@ -146,7 +151,7 @@ def test_the_untrained_shared_model_of_a_method_from_outside_is_named_too(name):
 @pytest.mark.parametrize("method", METHODS)
 def test_a_description_has_the_score_that_the_model_really_has(method):
     ran(method)
-    choices = [{"owner": "south"}, {"variant": "heads"} if method == "feddf" else {}]
+    choices = [{"owner": "south"}, {"variant": shared(method)}]
     own, default = (quorate.load(method, **choice) for choice in choices)
     for model in (own, default):
         whom = [name for name in (*OWNERS, HELD_OUT) if name in model.description.partition(";")[2]] or OWNERS
@@ -159,8 +164,9 @@ def test_a_description_has_the_score_that_the_model_really_has(method):
 @pytest.mark.parametrize("method", METHODS)
 def test_all_commands_and_the_card_describe_the_model_alike_and_their_advice_works(method):
     ran(method)
-    model, images = f"{method} --variant heads" if method == "feddf" else method, "images/east/test"
-    description = quorate.load(method, variant="heads" if method == "feddf" else None).description
+    model = f"{method} --variant {shared(method)}"
+    images = "images/east/test"
+    description = quorate.load(method, variant=shared(method)).description
     said = note(done(f"predict {model} {images} --verbose").stderr)
     assert f"this is {said}".startswith(description)
     assert description.partition(";")[0] in done(f"predict {model} {images}").stderr
@@ -170,7 +176,7 @@ def test_all_commands_and_the_card_describe_the_model_alike_and_their_advice_wor
     assert said in on_one_line(done(f"export {model} --to {method}-export").stdout)
     card = Path(f"{method}-export/README.md").read_text().partition("## Use")[0]
     assert description[1:] in card.replace("*", "") and ("was trained" in card) == (method == "logistic")
-    exported = note(done(f"predict {method}-export {images} --verbose").stderr)
+    exported = note(done(f"predict {method}-export {images} --verbose --variant {shared(method)}").stderr)
     assert f"this is {exported}".startswith(description)
     assert ("--owner" in said) == (method != "feddf")
     for name, advice in ((method, said), (f"{method}-export", exported)):
@@ -206,14 +212,20 @@ def test_a_comparison_takes_the_same_owner_s_model_of_the_other_run(method, othe
     assert in_python.other.sha256 == found["other"]["sha256"]
     joint = json.loads(done(f"{start} {other} --against-variant all").stdout)
     assert joint["other"]["sha256"] != found["other"]["sha256"]
-    same_run = done(f"{start} {method}")
+    refused = command(*shlex.split(f"{start} {method}")).exception
+    assert "--against-owner east" in refused.hint and f"--against-variant {shared(method)}" in refused.hint
+    with pytest.raises(ModelNotChosen):
+        quorate.evaluate(quorate.load(method, owner="south"), "images/south/test", against=method)
+    same_run = done(f"{start} {method} --against-variant {shared(method)}")
     assert json.loads(same_run.stdout)["other"]["sha256"] != found["sha256"]
     assert "--against-owner east" in same_run.stderr and "--owner" not in same_run.stderr
 
 
 def test_a_comparison_takes_the_only_model_of_a_version_without_that_of_the_owner():
     ran("pfedmac")
-    said = done("evaluate pfedmac images/south/test --owner south --against pfedmac@0").stderr.splitlines()
+    said = done(
+        "evaluate pfedmac images/south/test --owner south --against pfedmac@0 --against-variant all"
+    ).stderr.splitlines()
     (other,) = (line for line in said if "--against: this is" in line)
     assert "untrained" in other and "owner " not in other
 
@@ -221,8 +233,8 @@ def test_a_comparison_takes_the_only_model_of_a_version_without_that_of_the_owne
 def test_an_earlier_best_version_has_a_shared_model_and_no_personal_ones():
     assert ran("pfedmac", "level", lr=1e-9, gamma=0).details.best.version == 0
     assert "--best" not in done("report level").stdout
-    assert "--owner" not in note(done("predict level images/east/test --best").stderr)
-    done("export level --best --to level-export")
+    assert "--owner" not in note(done("predict level images/east/test --best --variant all").stderr)
+    done("export level --best --variant all --to level-export")
     assert not Path("level-export/clients").exists()
     with pytest.raises(ConfigError, match="last version only"):
         quorate.load("level", best=True, owner="east").predict([])
@@ -233,16 +245,31 @@ def test_the_variant_from_which_the_cohorts_began_is_called_untrained():
     assert "untrained; it has no score" in quorate.load("licfl", variant="all").description
 
 
-def test_python_says_once_that_it_predicts_with_a_model_that_no_owner_was_scored_with(capsys):
-    ran("licfl")
-    for choice, notes in (({}, 1), ({"owner": "east"}, 0)):
-        model = quorate.load("licfl", **choice)
-        measured(model, *OWNERS)
-        assert capsys.readouterr().err.count("for visitors") == notes
+@pytest.mark.parametrize("method", ["licfl", "pfedmac"])
+def test_nothing_uses_a_model_that_was_not_scored_unless_it_is_named(method):
+    result, images = ran(method), "images/east/test"
+    lines = [f"predict {method} {images}", f"evaluate {method} {images}", f"serve {method} --port 0"]
+    lines += [f"export {method} --to unchosen", f"predict runs/{method}/adapter.safetensors {images}"]
+    for line in lines:
+        ended = command(*shlex.split(line))
+        assert isinstance(ended.exception, ModelNotChosen), line
+        assert "--owner east" in ended.exception.hint and f"--variant {shared(method)}" in ended.exception.hint
+    calls = [lambda: result.predict(images), lambda: result.model, lambda: quorate.evaluate(method, images)]
+    for call in (*calls, lambda: result.export("unchosen")):
+        with pytest.raises(ModelNotChosen, match="owner='east'"):
+            call()
+    assert not Path("unchosen").exists()
+
+
+@pytest.mark.parametrize(("method", "has_owners"), [("licfl", False), ("pfedmac", True)])
+def test_an_export_needs_a_choice_only_if_it_has_the_models_of_the_owners(method, has_owners):
+    export = quorate.load(ran(method).name, variant=shared(method)).export(f"{method}-chosen")
+    ended = command("predict", str(export), "images/east/test")
+    assert isinstance(ended.exception, ModelNotChosen) == has_owners and bool(ended.stdout) != has_owners
 
 
 def test_a_damaged_description_in_an_export_is_left_out():
-    export = ran("local_only").export("damaged")
+    export = quorate.load(ran("local_only").name, variant="all").export("damaged")
     config = json.loads((file := export / "config.json").read_text())
     for text in (json.dumps(config | {"description": 3}), json.dumps(config | {"sha256": ""}), "[]", "{", "[" * 10**5):
         file.write_text(text)

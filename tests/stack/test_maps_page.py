@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
-from quorate.learning.inference.heat_maps import NOISY, Mapper
 from quorate.use.predicting.given_images import GivenImages
 from quorate.use.predicting.maps_page import writing_maps
 from tests.support.serving import coloured, opened, served, trained
@@ -39,12 +38,11 @@ def test_the_page_shows_its_pictures_without_a_request_and_names_stay_text(brows
     assert [url for url in asked if not url.startswith("data:")] == [file.as_uri()]
 
 
-def test_the_page_of_the_server_shows_a_map_on_request(browser, model, monkeypatch):
+def test_the_page_of_the_server_shows_a_map_on_request(browser, model):
     with served(model) as client, closing(browser.new_page()) as page:
         page.goto(str(client.base_url))
         expect(page.locator("#drop")).to_be_visible()
-        for name, warning in ("blue", NOISY), ("green", None):
-            monkeypatch.setattr(Mapper, "warning", warning)
+        for name in "blue", "green":
             page.set_input_files("#file", {"name": name, "mimeType": "image/png", "buffer": coloured(name)})
             expect(page.locator("#name")).to_have_text(name)
             assert page.locator("#map").is_hidden()
@@ -53,5 +51,4 @@ def test_the_page_of_the_server_shows_a_map_on_request(browser, model, monkeypat
             top = client.post("/predict", content=coloured(name)).json()["top"]
             assert response.value.json()["class"] == top[0]["class"]
             expect(page.locator("#map")).to_be_visible()
-            assert page.locator("#noisy:visible").all_inner_texts() == ([warning] if warning else [])
             assert page.locator("#map img").evaluate_all(WIDTHS) == [224, 224]

@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 
+from quorate.orchestrator.outcome._contradictions import exchanges
 from quorate.orchestrator.outcome._trust import sentences, trust_at
 from quorate.schemas.from_events.evaluations import Evaluations
 from tests.support.card_data import SPLIT, event
@@ -17,16 +18,56 @@ def counts(matrix, **more):
     return {"cells": [(i, j, int(n)) for i, row in enumerate(matrix) for j, n in enumerate(row) if n], **more}
 
 
-def said(joint, zero_shot=None, facts=None, **more):
-    """The sentences for these matrices, by owner. facts: what else some owners report."""
-    classes = ["cat", "dog", "fox"][: len(next(iter(joint.values())))]
+def evaluated(joint, zero_shot=None, facts=None, **more):
+    """The evaluations with these matrices, by owner. facts: what else some owners report."""
+    classes = ["cat", "dog", "fox", "owl"][: len(next(iter(joint.values())))]
     events = [event("described", clients=dict.fromkeys(joint, SPLIT), held_out=[], classes=classes)]
     for owner, matrix in joint.items():
         own = {"zero_shot_predictions": counts(zero_shot[owner])} if zero_shot else {}
         own |= (facts or {}).get(owner, {})
         events.append(event("evaluated", owner, 1, predictions=counts(matrix, **more), **own))
-    trust = trust_at(Evaluations(events), 1)
+    return Evaluations(events)
+
+
+def said(*given, **named):
+    trust = trust_at(evaluated(*given, **named), 1)
     return list(sentences(trust)) if trust else []
+
+
+def stopping(joint, zero_shot=None, trained=None, **named):
+    """The smaller side of each finding that stops a run."""
+    return [found.fewer for found in exchanges(evaluated(joint, zero_shot, **named), 1, trained or joint)]
+
+
+def test_an_exchange_stops_a_run_but_not_at_an_owner_that_the_model_never_learned_from():
+    joint = {"odd": CROSSED, "a": RIGHT, "b": RIGHT}
+    assert stopping(joint) == [("odd",)]
+    assert not stopping(joint, trained=["a", "b"])
+
+
+def test_zero_shot_stops_a_run_only_if_the_joint_model_guesses_or_it_knows_the_other_classes():
+    right, crossed = 10 * np.eye(4), 10 * np.eye(4)[[1, 0, 2, 3]]
+    weak = np.vstack([crossed[:2], np.full((2, 4), 3)])
+    learned = dict.fromkeys(("odd", "a", "b"), right)
+    assert stopping(learned, {"odd": crossed, "a": right, "b": right}) == [("odd",)]
+    assert not stopping(learned, {"odd": weak, "a": right, "b": right})
+    two = {"a": right[:2, :2], "b": crossed[:2, :2]}
+    assert stopping(dict.fromkeys(two, GUESSED), two)
+    assert not stopping(dict.fromkeys(two, two["a"]), two)
+
+
+@pytest.mark.parametrize("skill", [0.0, 0.5, 2.0])
+@pytest.mark.parametrize("classes", [2, 4])
+def test_label_skew_and_a_weak_model_stop_no_honest_run(skill, classes):
+    """Each owner has its own mix of classes, and the model has its own bias there."""
+    random = np.random.default_rng(0)
+
+    def matrix():
+        odds = np.exp(skill * np.eye(classes) + 2 * random.normal(size=classes))
+        images = random.multinomial(60, random.dirichlet([0.3] * classes))
+        return random.multinomial(images, odds / odds.sum(axis=1, keepdims=True))
+
+    assert not any(stopping({f"o{i}": matrix() for i in range(8)}) for _ in range(20))
 
 
 @pytest.mark.parametrize(("at_odd", "at_others"), [(CROSSED, RIGHT), (RIGHT, CROSSED)])
@@ -80,7 +121,7 @@ def test_chance_names_none_of_many_small_owners(accuracy):
         assert not said({f"o{i}": [[a, 4 - a], [4 - b, b]] for i, (a, b) in enumerate(right)})
 
 
-@pytest.mark.parametrize("wrong", [{"near_copies": 99}, {"copies_searched": 1e300}, {"accuracy_without_copies": 7}])
+@pytest.mark.parametrize("wrong", [{"near_copies": 99}, {"copies_searched": 1e300}])
 def test_counts_of_near_copies_that_cannot_be_true_are_left_out(wrong):
     counted = {"copies_searched": 30, "near_copies": 30}
     assert "30 of 30 test images" in said({"a": RIGHT}, facts={"a": counted})[0]

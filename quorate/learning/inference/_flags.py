@@ -18,6 +18,7 @@ class Flags(nn.Module):
     def __init__(self, doubt: Doubt | None, distance: Distance | None) -> None:
         super().__init__()
         doubt = doubt or Doubt()
+        self.has_outline = distance is not None
         self.distance = None if doubt.unfamiliar_from is None else distance
         self.unfamiliar_from = doubt.unfamiliar_from
         margin = doubt.least_margin

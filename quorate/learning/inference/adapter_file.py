@@ -87,7 +87,8 @@ def of_group(adapter: Adapter, group: str | None) -> Adapter:
     models = by_group(adapter)
     groups = [] if set(models) == {ALL} else sorted(models)
     wanted = group or (VISITORS if VISITORS in groups else None)
-    if not groups and group is None:
+    names_only_model = group == adapter.facts.group or (group == ALL and not adapter.facts.client)
+    if not groups and (group is None or names_only_model):
         return adapter
     if wanted not in groups:
         choose = advise("{} takes one of {}; or use {}", Flag("variant"), ", ".join(groups), Flag("owner"))

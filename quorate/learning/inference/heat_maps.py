@@ -29,22 +29,7 @@ from quorate.schemas.method_profile import profile_of
 STEPS = 16
 """Points on the line between the two features."""
 
-HINT = "logistic, fedclip and lora have maps on a vision transformer or a ResNet of open_clip"
-
-NOISY = (
-    "Do not trust the hottest spot: the maps of a tuned image tower are noisy, above all on another site's images. "
-    "Those of the method logistic are more reliable."
-)
-
-ONE_SIDED = (
-    "The maps of one class may miss its evidence: a small ResNet can take one of two classes for the absence of the "
-    "other. The heat of that class then lies on the background."
-)
-
-SEVERAL_LABELS = (
-    "The maps of one label may miss its evidence: on an image with several labels, a small ResNet often puts the heat "
-    "on another label's place."
-)
+HINT = "logistic and fedclip have maps on a vision transformer or a ResNet of open_clip"
 
 GRID, WINDOW = 8, 2
 """For `occlusion_heat`: the patches along a side of the image, and of a window."""
@@ -68,9 +53,12 @@ def median_of(maps: Sequence[HeatMap]) -> HeatMap:
 
 
 class Mapper:
-    """Makes the heat maps of a model. Raises ConfigError if it cannot have any."""
+    """Makes the heat maps of a model. Raises ConfigError if it cannot have any, or only misleading ones.
 
-    def __init__(self, model: Classifier) -> None:
+    is_trial: also make misleading ones, to measure them.
+    """
+
+    def __init__(self, model: Classifier, *, is_trial: bool = False) -> None:
         self.model = model
         if not has_patches(model.features.backbone):
             raise _no_maps("the patches of its backbone are unknown")
@@ -82,15 +70,21 @@ class Mapper:
         with torch.enable_grad():
             if not self.head(self._grey[None].requires_grad_()).requires_grad:
                 raise _no_maps(f"method {model.facts.method.name} has no gradient")
+        if not is_trial:
+            self._refuse_misleading()
 
-    @property
-    def warning(self) -> str | None:
-        """Why the maps of this model cannot be trusted, if that is known. Show it wherever a map is shown."""
+    def _refuse_misleading(self) -> None:
+        """Raise ConfigError for the models whose maps have missed the evidence in `benchmarks.photos`."""
         if not is_coarse(self.clip):
-            return None if self.model.module.cached else NOISY
-        if self.model.module.objective == "multi_label":
-            return SEVERAL_LABELS
-        return ONE_SIDED if len(self.model.facts.classes) == 2 else None
+            why = "" if self.model.module.cached else "on a tuned image tower their hottest spot is often noise"
+        elif self.model.module.objective == "multi_label":
+            why = "a small ResNet often puts the heat on another label's place"
+        else:
+            has_two = len(self.model.facts.classes) == 2
+            why = "a small ResNet may take one of two classes for the absence of the other" if has_two else ""
+        if why:
+            message = f"this model's heat maps would miss the evidence, because {why}"
+            raise ConfigError(message, hint="train the method logistic on a vision transformer, such as SigLIP")
 
     def __call__(self, pixels: torch.Tensor, name: str) -> HeatMap:
         """The map of a preprocessed image (3, H, W) for one of the model's classes."""

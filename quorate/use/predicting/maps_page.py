@@ -81,7 +81,6 @@ class _Page:
         print_note(f"drawing {counted(sum(map(len, samples.values())), 'map')} (at most {most} per class) into {file}")
         text = template("maps.html").render(
             facts=self._model.facts,
-            warning=self._mapper.warning,
             images=self._images,
             without_label=self._without_label,
             most=most,

@@ -99,7 +99,7 @@ class _Handlers:
         async with self._uploads.body(request) as body:
             image = await self._predictor.unpacked(partial(image_in, body, request.headers.get("content-type", "")))
             seen, heat = await self._predictor.map_pictures(image, name)
-        found = {"class": name, "image": seen, "map": heat, "warning": self._predictor.map_warning}
+        found = {"class": name, "image": seen, "map": heat, "warning": None}
         return JSONResponse(self._identity | found)
 
     async def model(self, _: Request) -> Response:

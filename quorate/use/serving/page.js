@@ -89,7 +89,6 @@ async function showMap() {
     if (!isWanted()) return;
     const picture = (key) => Object.assign(new Image(), { alt: key, src: `data:image/jpeg;base64,${found[key]}` });
     element("pictures").replaceChildren(picture("image"), picture("map"));
-    show("noisy", found.warning ?? "");
     element("map").hidden = false;
   } catch (error) {
     if (isWanted()) show("error", error.message);

@@ -76,11 +76,6 @@ class Predictor:
         except ConfigError as e:
             raise HTTPException(400, str(e)) from None
 
-    @property
-    def map_warning(self) -> str | None:
-        """Why the maps cannot be trusted, if that is known. Ask only after a map was drawn."""
-        return self._mapper.warning
-
     @cached_property
     def _mapper(self) -> Mapper:
         return Mapper(self.model)

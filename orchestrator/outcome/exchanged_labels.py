@@ -1,0 +1,43 @@
+"""Fails a run whose one model has learned from owners that have exchanged labels.
+
+It reads only the scores that the owners have sent anyway. A site that adds noise sends none that could show it.
+"""
+
+from collections.abc import Iterable
+
+from quorate.infra.terminal.formatting import listed
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.outcome._contradictions import exchanges
+from quorate.orchestrator.storage.commits import Commits
+from quorate.schemas.errors import LabelsExchanged
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.run_records import Event
+from quorate.schemas.scores._trust import Contradiction
+
+MOST_NAMED = 8
+
+
+def refuse_exchanged_labels(plan: Plan, commits: Commits, pending: Iterable[Event]) -> None:
+    """Raise LabelsExchanged if the scores of the last version show it. pending: the events since the last commit."""
+    if not plan.versions or plan.method.has_personal_models or plan.method.traits.groups:
+        return
+    events = [*commits.journal(), *pending]
+    evaluations = Evaluations(events)
+    senders = {event.client for event in events if event.event in ("accepted", "late")}
+    trained = [owner for owner in evaluations.clients if owner in senders or (senders and plan.method.traits.pools)]
+    version = max((event.version for event in events if event.event == "closed"), default=0)
+    if found := exchanges(evaluations, version, trained):
+        hint = "compare a few of these images and correct the labels; if both sides are right, use the method licfl"
+        raise LabelsExchanged("; ".join(map(_cause, found[:MOST_NAMED])), hint=hint)
+
+
+def _cause(found: Contradiction) -> str:
+    *first, last = found.classes
+    labels = f"the labels {listed(first, MOST_NAMED)} and {last}"
+    fewer = listed(found.fewer, MOST_NAMED)
+    if not found.more:
+        return f"{labels} are exchanged among {fewer}"
+    more = listed(found.more, MOST_NAMED)
+    sides = {"fewer": fewer, "more": more}
+    verdict = f", and zero-shot agrees with {sides[found.zero_shot_agrees_with]}" if found.zero_shot_agrees_with else ""
+    return f"{labels} are exchanged between {fewer} on one side and {more} on the other{verdict}"

@@ -1,0 +1,48 @@
+"""A run fails if its one model has learned from owners that have exchanged two labels."""
+
+from pathlib import Path
+
+import pytest
+
+import quorate
+from tests.support.site_federation import TOY, command
+from tests.support.toys import paint
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True)
+def _folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    paint(tmp_path / "painted", domains=("flat",), per_class=120)
+    for file in Path("painted").glob("*/*/*"):
+        owner = ("north", "south", "west")[int(file.stem) % 3]
+        label = file.parent.name
+        label = {"amber": "blue", "blue": "amber"}.get(label, label) if owner == "west" else label
+        (folder := Path("images", owner, label)).mkdir(parents=True, exist_ok=True)
+        file.rename(folder / file.name)
+
+
+def run(method, **data):
+    asked = {"data": {"params": {"root": "images"}, "partition": "by_domain", **data}, "model": TOY, "method": method}
+    return quorate.run(asked, name="r", rounds={"versions": 4}, verbose=False)
+
+
+def test_the_run_fails_with_the_owners_and_the_labels_and_passes_its_audit():
+    with pytest.raises(quorate.RunFailed) as caught:
+        run("logistic")
+    assert caught.value.code == "labels_exchanged"
+    assert all(name in caught.value.message for name in ("west", "north, south", "amber", "blue"))
+    assert "green" not in caught.value.message
+    assert command("audit", "r").exit_code == 0
+    assert caught.value.message[:40] in command("predict", "r", "images/west/blue", "--plugin", TOY).stderr
+
+
+@pytest.mark.parametrize("method", ["licfl", "pfedmac"])
+def test_a_method_with_a_model_for_each_owner_finishes(method):
+    assert run(method).details.status == "finished"
+
+
+def test_an_owner_that_only_tests_stops_nothing():
+    report = run("logistic", hold_out=["west"]).details
+    assert report.status == "finished" and report.trust.contradictions
