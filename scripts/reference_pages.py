@@ -152,7 +152,7 @@ import json
 from pathlib import Path
 
 report = json.loads(Path("runs/demo/report.json").read_text(encoding="utf-8"))
-print(report["status"], report["accuracy"]["mean"])
+print(report["status"], report["headline"]["score"], report["headline"]["images"])
 ```
 
 Accuracies and other scores are shares from 0 to 1, and null means that nobody has measured one. Many keys are left out

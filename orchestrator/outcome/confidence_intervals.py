@@ -1,4 +1,4 @@
-"""Confidence intervals: of a mean over seeds, of a counted share, and of an AUC."""
+"""The interval of a mean over seeds, and intervals in the cells of tables."""
 
 from collections.abc import Sequence
 from math import sqrt
@@ -6,8 +6,7 @@ from statistics import fmean, stdev
 
 from quorate.schemas.from_events.comparison import Estimate
 from quorate.schemas.scores import _scored
-from quorate.schemas.scores.class_scores import _units
-from quorate.schemas.scores.intervals import LEVEL, wilson
+from quorate.schemas.scores.intervals import LEVEL
 
 
 def mean_interval(values: Sequence[float]) -> Estimate:
@@ -23,12 +22,6 @@ def mean_interval(values: Sequence[float]) -> Estimate:
         return Estimate(mean=middle, seeds=count)
     half = float(stdtrit(count - 1, (1 + LEVEL) / 2)) * stdev(values) / sqrt(count)
     return Estimate(mean=middle, low=middle - half, high=middle + half, seeds=count)
-
-
-def _grouped_wilson(share: float, images: float, grouped_pairs: float) -> tuple[float, float]:
-    """Wilson's interval for a share of images, of which so many pairs belong to one patient or other group."""
-    units = _units(images, grouped_pairs)
-    return wilson(round(share * images) / images * units if images else 0.0, units)
 
 
 def span(score: _scored.Estimate, digits: int = 1) -> str:

@@ -1,14 +1,13 @@
 """Says how good a private model is, and whether it has lost a class."""
 
 from collections.abc import Iterator
-from math import ceil, floor
 
 from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome._sentences import MOST_NAMED, Detail
 from quorate.orchestrator.outcome.weak_classes import is_weak
 from quorate.schemas.advice import Command, advise
-from quorate.schemas.from_events.overall import noisy_scores_at as noisy_scores_at  # noqa: PLC0414
 from quorate.schemas.report import Report
+from quorate.schemas.scores.headline import bounds
 from quorate.schemas.scores.noisy import NoisyScores, NoisyShare
 
 MEANING = (
@@ -22,22 +21,13 @@ BALANCE = "a rare class needs method.params.class_weight: balanced, or more imag
 
 
 def interval(share: NoisyShare) -> str:
-    """Return e.g. `45 to 70 %`, rounded outwards. Every noisy share is shown through this function or `figure`."""
-    low, high = floor(round(100 * share.low, 6)), ceil(round(100 * share.high, 6))
-    return f"{low} to {high} %" if share.is_telling else UNKNOWN
+    """Return e.g. `45 to 70 %`, rounded outwards."""
+    return f"{bounds(share)} %" if share.is_telling else UNKNOWN
 
 
 def figure(share: NoisyShare) -> str:
     """Return e.g. `about 58 % (45 to 70 %)`."""
     return f"about {100 * share.value:.0f} % ({interval(share)})" if share.is_telling else UNKNOWN
-
-
-def headline(scores: NoisyScores) -> str:
-    """Return what follows "the model has"."""
-    if not scores.accuracy.is_telling:
-        return "an unknown accuracy: the test images are too few for the noise"
-    before = f", against {figure(scores.zero_shot)} without training" if scores.zero_shot.is_telling else ""
-    return f"an accuracy of {figure(scores.accuracy)}{before}"
 
 
 def sentences(report: Report) -> Iterator[str]:

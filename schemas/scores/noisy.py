@@ -8,6 +8,7 @@ from typing import Annotated, Self
 from pydantic import Field
 
 from quorate.schemas.base import Frozen, Label, Name
+from quorate.schemas.scores.intervals import Estimate
 
 Z = 1.96
 """Standard deviations in half of a 95 % interval."""
@@ -37,12 +38,8 @@ class NoisyCounts(Frozen):
     noise: float = Field(gt=0, le=1e9)
 
 
-class NoisyShare(Frozen):
+class NoisyShare(Estimate):
     """A share with a 95 % interval, which covers the choice of the test images and the noise."""
-
-    value: float
-    low: float
-    high: float
 
     @classmethod
     def of(cls, right: float, wrong: float, variance: float) -> Self:

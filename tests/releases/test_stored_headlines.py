@@ -19,6 +19,9 @@ def test_a_stored_report_has_a_headline(sample, tmp_path):
     for file in files:
         stored, report = json.loads(file.read_text()), read_report(file)
         assert report.accuracy.mean == stored["accuracy"]["mean"]
+        if report.trust and report.trust.has_too_many_near_copies:
+            assert report.headline.unstated == "near_copies"
+            continue
         if report.accuracy.mean is not None:
             assert report.headline.images and report.headline.score, file
         if report.overall:

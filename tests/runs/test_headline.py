@@ -43,7 +43,7 @@ def trained(objective, images_by_owner, per_patient=1):
         table = csv.DictWriter(file, rows[0])
         table.writeheader()
         table.writerows(rows)
-    params = {"file": "labels.csv", "group_column": "patient", "split_column": "split", "client_column": "owner"}
+    params = {"file": "labels.csv", "columns": {"group": "patient", "split": "split", "client": "owner"}}
     params |= {"label_columns": list(FINDINGS)} if objective == "multi_label" else {}
     data = {"name": "csv", "params": params}
     asked = {"name": "r", "objective": objective, "model": {"backbone": TOY}, "method": "logistic", "data": data}
@@ -51,17 +51,30 @@ def trained(objective, images_by_owner, per_patient=1):
     return result, quorate.evaluate(result, result.folder / "experiment.yaml")
 
 
-@pytest.mark.parametrize(("objective", "measure"), [("single_label", "accuracy"), ("multi_label", "AUC")])
-def test_a_run_and_evaluate_have_the_same_headline(objective, measure):
-    result, evaluation = trained(objective, {"north": 300, "south": 60}, per_patient=3)
-    of_run, of_evaluate = result.headline, evaluation.headline
-    for headline in (of_run, of_evaluate):
-        assert (headline.measure, headline.images, headline.units) == (measure, 72, pytest.approx(24))
-    assert 0.5 < of_run.value < 1
-    # A run ranks the images of several owners by histograms, and knows only each owner's own variance.
-    slack = 0.01 if measure == "AUC" else 1e-12
-    assert dict(of_run.score) == pytest.approx(dict(of_evaluate.score), abs=slack)
+OWNERS = {"north": 300, "south": 60}
+BINS = 1e-3
+"""By how much an AUC of several owners may be off, because a run knows only their histograms."""
+
+
+@pytest.mark.parametrize(
+    ("objective", "measure", "per_patient", "slack"),
+    [("single_label", "accuracy", 3, 1e-12), ("multi_label", "AUC", 1, BINS)],
+)
+def test_a_run_and_evaluate_have_the_same_headline(objective, measure, per_patient, slack):
+    result, evaluation = trained(objective, OWNERS, per_patient)
+    for headline in (result.headline, evaluation.headline):
+        assert (headline.measure, headline.images, headline.units) == (measure, 72, pytest.approx(72 / per_patient))
+    assert 0.5 < result.headline.value < 1
+    assert dict(result.headline.score) == pytest.approx(dict(evaluation.headline.score), abs=slack)
     assert result.details.best.score == measure.lower()
+
+
+def test_the_auc_of_a_run_has_the_wider_interval_if_the_images_of_a_patient_have_different_labels():
+    """Owners do not say how the images without a label fall into groups, so the run assumes the worst."""
+    result, evaluation = trained("multi_label", OWNERS, per_patient=3)
+    of_run, of_evaluate = result.headline.score, evaluation.headline.score
+    assert of_run.value == pytest.approx(of_evaluate.value, abs=BINS)
+    assert of_run.low < of_evaluate.low < of_evaluate.high < of_run.high
 
 
 def test_the_validation_score_of_the_best_version_is_over_all_validation_images():
