@@ -64,13 +64,6 @@ def failures(report: Report) -> Iterator[str]:
     yield from _hidden_by_personal_models(report)
 
 
-def headline(report: Report) -> tuple[float | None, float | None]:
-    """The run's score in its measure, without training and with it."""
-    if report.retrieval:
-        return report.retrieval.main.zero_shot.get("mean"), report.retrieval.main.final["mean"].value
-    return (report.ranking.zero_shot, report.ranking.auc.value) if report.ranking else report.accuracy.change()
-
-
 def _chance(report: Report, before: float, after: float, units: float) -> float:
     """About two standard errors of the difference."""
     if report.ranking:
@@ -83,10 +76,11 @@ def _chance(report: Report, before: float, after: float, units: float) -> float:
 
 
 def _worse_than_untrained(report: Report) -> Iterator[str]:
-    before, after = report.headline.zero_shot, report.headline.value
-    if report.headline.is_noisy:  # `private_scores` compares these
+    found = report.headline
+    if found.is_noisy or found.unstated == "near_copies":  # other sentences speak of these
         return
-    units = report.headline.units
+    before, after = (found.zero_shot, found.value) if found.score else report.accuracy.change()
+    units = found.units or sum(c.images for c in report.classes)
     if before is None or after is None or before - after <= max(_NOTABLE, _chance(report, before, after, units)):
         return
     if report.trust and report.trust.contradictions:

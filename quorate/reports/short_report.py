@@ -106,7 +106,9 @@ def _origin(later: Attachment) -> str:
 def _mean_over_owners(report: Report) -> Iterator[str]:
     scores = owner_scores(report)
     known = {name: value for name, value in scores.final.items() if value is not None}
-    if len(known) > 1:
+    if len(known) == 1 and report.headline.score is None:
+        yield f"The only scored owner has {percent(scores.mean)}."
+    elif len(known) > 1:
         lowest = min(known, key=known.__getitem__)
         name = f" ({lowest})" if len(lowest) <= _LONGEST_NAME else ""
         ends = f"from {percent(known[lowest])}{name} to {percent(max(known.values()))}"
@@ -130,6 +132,8 @@ def _model_of_held_out(report: Report, method: str) -> str:
 def _why_no_score(report: Report) -> str:
     if report.headline.unstated in ("noise", "near_copies"):
         return f"its {report.headline.name} is {report.headline}"
+    if report.accuracy.mean is not None:
+        return "no owner has told on how many images it was tested"
     if untested.has_no_test(report):
         return "its owners have no test images"
     if report.privacy and report.privacy.unit != "client" and not report.left_out:

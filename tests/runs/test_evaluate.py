@@ -14,7 +14,7 @@ from sklearn import metrics
 import quorate
 from quorate.api.functions import read
 from quorate.orchestrator.storage.run_folder import read_split
-from quorate.reports._evaluation_text import heading, sentences
+from quorate.reports.evaluation_document import heading, sentences
 from quorate.reports.html import pictures
 from quorate.schemas.errors import ConfigError, DataError
 from tests.support.api_experiments import TOY

@@ -5,7 +5,7 @@ import pytest
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import kept_versions, run_folder
-from quorate.reports import short_report
+from quorate.reports import plain_text
 from quorate.reports.html import data, page
 from quorate.reports.run_catalog import saved_timeline
 from quorate.schemas.events import StartedEvent, first
@@ -51,7 +51,7 @@ def accounts_of(outcome, experiment, root):
     """The short report, the page, and the card's section on privacy."""
     folder, started = run_folder.save(outcome, experiment, root / "runs"), first(outcome.events, StartedEvent)
     facts = run_folder.read_run_adapter(folder).facts
-    yield " ".join(short_report.protection(outcome.report, started))
+    yield " ".join(plain_text.summary_lines(outcome.report, folder, 1000))
     yield page.render(data.page_data(saved_timeline(folder), outcome.events))
     yield " ".join(_card_privacy.section(facts, outcome.report, started, Evaluations(outcome.events)))
 

@@ -12,7 +12,7 @@ from quorate.discovery.options import Question
 from quorate.discovery.reading import Choices
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.reports._evaluation_text import next_step, result
+from quorate.reports.evaluation_document import Typed, next_step, result
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
 from quorate.use.adapting.adaptation import adapt
@@ -87,7 +87,7 @@ def test_the_column_and_the_names_of_the_run_are_scored(model):
 def test_the_users_column_wins_and_the_next_step_reads_the_same(model):
     found = quorate.evaluate(model, listed("new", "noisy", is_unseen=True), columns={"label": "label"}, rename=NAMES)
     assert found.accuracy == 0.5
-    assert next_step(found)[1] == "quorate review IMAGES --role group=unit"
+    assert next_step(found, Typed())[1] == "quorate review IMAGES --role group=unit"
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ import quorate
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports import _sections
-from quorate.reports._tables import Rows
+from quorate.reports.document import Rows, Section
 from quorate.use.export import model_card
 from tests.support.site_federation import TOY, command
 from tests.support.toys import paint
@@ -18,7 +18,7 @@ from tests.support.toys import paint
 def test_a_new_section_reaches_the_terminal_the_page_the_notebook_and_the_card(tmp_path, monkeypatch):
     short = Rows("short title", ("name", "figure"), [("<i>short", "12.5")])
     long = Rows("long title", ("name", "figure"), [("long row", "87.5")])
-    new = _sections.Section("new", "A new heading", ["a new <b>sentence"], short, [long], "A new note.")
+    new = Section("new", "A new heading", ["a new <b>sentence"], short, [long], "A new note.")
     monkeypatch.setattr(_sections, "_failures", lambda *_: new)
     monkeypatch.chdir(tmp_path)
     paint(tmp_path / "images")

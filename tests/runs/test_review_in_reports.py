@@ -11,7 +11,7 @@ import quorate
 from quorate.data.splitting.owners import read_owners
 from quorate.data.splitting.split_gaps import review_counts
 from quorate.orchestrator.outcome import reviews
-from quorate.reports import _evaluation_text, short_report
+from quorate.reports import evaluation_document, plain_text, short_report
 from quorate.reports._sections import verdicts
 from quorate.schemas.experiment import Data
 from quorate.schemas.messages import Description
@@ -184,7 +184,7 @@ def test_a_report_names_the_site_that_has_not_said_whether_it_had_a_review(tmp_p
     report = Federation(tmp_path, data=REVIEWED, policy={"per_class": False}).run().report
     assert report.review == Review(tested=6, changed=0, left_out=0, unknown=("north",))
     assert "it is unknown whether a review has shaped the test at north" in next(verdicts(report))
-    assert "review" not in "".join(short_report.lines(report, [], 80))
+    assert "review" not in "".join(plain_text.summary_lines(report, Path("elsewhere"), 80))
 
 
 def test_the_card_has_the_counts_right_after_the_scores():
@@ -203,4 +203,4 @@ def test_the_card_of_an_earlier_release_says_that_its_review_was_not_counted():
 
 def test_counts_of_some_sites_name_the_others():
     review = Review(tested=9, changed=1, left_out=0, unknown=("south",))
-    assert "1 of 9 tested images (not counting south)" in _evaluation_text._after_review(review)
+    assert "1 of 9 tested images (not counting south)" in evaluation_document._after_review(review)

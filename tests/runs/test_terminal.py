@@ -52,7 +52,7 @@ def test_check_run_and_report_lead_with_their_answer(type_: Type) -> None:
         assert_short(screen)
     assert "3 owners: flat (15 images)" in checked.words and "quorate run toy.yaml" in checked.text
     assert ran.lines == reported.lines and "quorate review toy.yaml" in ran.text
-    assert "too few images to tell" in ran.words and "versions" in ran.output, "the panel was there"
+    assert "may be chance" in ran.words and "versions" in ran.output, "the panel was there"
     everything = type_("report toy --verbose")
     assert everything.lines[0] == ran.lines[0] and "mean staleness" in everything.words and not everything.overflowing
     assert everything.words.count("too few images to tell") == 1
@@ -81,7 +81,7 @@ def test_long_names_are_whole_and_fit(type_: Type, tmp_path: Path) -> None:
 def test_privacy_and_its_warnings_come_after_the_result(type_: Type) -> None:
     ran = type_("run toy.yaml --set method=clipped_logistic --set 'privacy={epsilon: 3, unit: image}'")
     assert_short(ran)
-    assert "Privacy: epsilon" in ran.text and "the scores shown are not private" in ran.words
+    assert "differential privacy: epsilon" in ran.words and "the scores shown are not private" in ran.words
 
 
 @pytest.mark.slow

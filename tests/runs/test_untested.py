@@ -5,10 +5,9 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.reports import short_report
+from quorate.reports import as_markdown, run_document, short_report
 from quorate.reports._sections import verdicts
 from quorate.schemas.scores.untested import Gaps, SiteTest, Untested
-from quorate.use.export import model_card
 from tests.support.findings import LOGISTIC
 from tests.support.findings import draw as draw_findings
 from tests.support.patients import BY_PATIENT, boats_and_fish, draw, experiment, said, write_csv
@@ -89,7 +88,7 @@ def test_a_label_of_one_patient_is_no_fault_of_the_model():
     data = {"name": "csv", "params": params | {"label_columns": ["boat", "fish", "star"], "roles": {"group": "group"}}}
     result = warned_and_run(LOGISTIC | {"name": "r", "data": data, "rounds": {"versions": 3}}, f"the label {ONE_FOLD}")
     assert sum("star" in text for text in result.verdicts) == 1
-    card = "".join(model_card.sections(result.details))
+    card = "".join(as_markdown.sections(run_document.of_run(result.details, []).sections))
     assert "| star \\* |" in card and "cannot be tested):" in card
 
 

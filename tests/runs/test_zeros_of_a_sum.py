@@ -1,5 +1,6 @@
 """The zeros at the end of one masked sum show no owner's mean feature. A stored run says so if it has left some."""
 
+from pathlib import Path
 from unittest.mock import MagicMock
 
 import pytest
@@ -12,7 +13,7 @@ from quorate.learning.methods.logistic import Logistic
 from quorate.learning.privacy import last_bits
 from quorate.learning.privacy.wide import WideScale
 from quorate.orchestrator.storage import run_folder
-from quorate.reports import short_report
+from quorate.reports import plain_text
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
 from quorate.use.export import _card_privacy
 from tests.support.four_sites import NARROW, images, joint, sites
@@ -117,7 +118,7 @@ def test_a_stored_warning_of_rounded_numbers_is_shown_among_many(sites):
     assert report.status == "finished" and not any(COARSE_NUMBERS in warning for warning in report.warnings)
     stored = f"this run gets rounded numbers from older workers, so {COARSE_NUMBERS}"
     crowded = report.model_copy(update={"warnings": (*(f"worry {n}" for n in range(30)), stored)})
-    assert COARSE_NUMBERS in " ".join(" ".join(short_report.lines(crowded, [], 40)).split())
+    assert COARSE_NUMBERS in " ".join(" ".join(plain_text.summary_lines(crowded, Path("elsewhere"), 40)).split())
 
 
 @pytest.mark.parametrize(

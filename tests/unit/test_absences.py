@@ -74,12 +74,16 @@ def test_a_site_whose_variant_was_never_trained_has_never_counted() -> None:
     assert [(absence.name, absence.never_counted) for absence in report(events).missing] == [("c", True)]
 
 
-def test_a_late_site_without_a_zero_shot_score_is_in_neither_figure_of_the_headline() -> None:
+def test_a_late_site_without_a_zero_shot_score_invents_no_gain() -> None:
     joined = event("joined", None, 1, site="c", clients={"c": SPLIT}, held_out=[])
     events = [*begun("ab"), *version(1, "ab", "ab"), joined, *version(2, "abc", "abc"), *scored(2, "ab")]
     events.append(event("evaluated", "c", 2, accuracy=0.1))
     assert said(events) == ["c counted in 1 of 2 versions"]
-    assert next(short_report.result(report(events))).endswith("75.0 % (50.0 % without training), not counting c.")
+    counted = [
+        e.model_copy(update={"facts": e.facts | {"examples": 10}}) if e.event == "evaluated" else e for e in events
+    ]
+    answer = next(short_report.result(report(counted)))
+    assert "53.3 % on 30 test images" in answer and "without training" not in answer
 
 
 def test_the_owners_of_a_site_share_a_sentence_on_the_versions_of_their_variant() -> None:

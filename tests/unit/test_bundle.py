@@ -399,18 +399,16 @@ def rows(page: str) -> list[list[str]]:
     return [[cell.strip() for cell in line.strip("|").split("|")] for line in page.splitlines() if line.startswith("|")]
 
 
-def test_the_card_pools_the_images_of_a_domain_and_gives_each_figure_its_interval() -> None:
-    found = rows(model_card.write(told(DESCRIBED, *EVALUATED)))
+def test_the_card_pools_the_images_of_the_owners_and_gives_each_figure_its_interval() -> None:
+    page = model_card.write(told(DESCRIBED, *EVALUATED))
     # 3 + 1 of 8 right, before 1 + 2 of 8. Wilson's interval of 4 of 8 is 0.5 -+ 0.2847; of 0 of 10, 0 to 0.2775.
-    assert ["photo", "8", "37.5 %", "50.0 %", "21.5 to 78.5 %"] in found
-    assert ["sketch (held out)", "10", "–", "0.0 %", "0.0 to 27.8 %"] in found
-    assert ["a", "photo", "6", "2", "4"] in found and ["s", "sketch (held out)", "–", "–", "10"] in found
-    assert [row[0] for row in found].count("a") == 2
-    assert ["s (held out)", "10", "–", "0.0 %", "0.0 to 27.8 %"] in found
+    assert "50.0 % on 8 test images (95 % interval 21 to 79), against 37.5 %" in page
+    assert ["a", "6", "2", "4", "25.0", "75.0 (30-95)"] in rows(page)
+    assert ["s (held out)", "–", "–", "10", "–", "0.0 (0-28)"] in rows(page)
 
 
 def test_the_card_of_one_group_says_that_owners_were_judged_by_their_own() -> None:
-    words = "owners' test images. Each owner used its own variant, which may be another one."
+    words = "each owner used its own variant, which may be another one."
     assert words in model_card.write(told(DESCRIBED, *EVALUATED, group="cohort-1"))
     assert "its own variant" not in model_card.write(told(DESCRIBED, *EVALUATED))
 
@@ -424,14 +422,15 @@ def test_the_words_of_a_plugin_are_markdown_as_they_stand() -> None:
 
 def test_the_card_of_a_version_that_nobody_evaluated_says_so() -> None:
     page = model_card.write(told(DESCRIBED, *EVALUATED[:2]))
-    assert "The last version was not evaluated." in page and "95 %" not in page
+    assert "no owner has reported its accuracy" in page and "95 %" not in page
 
 
 @pytest.mark.parametrize("examples", [{}, {"examples": 0.0}, {"examples": -4.0}, {"examples": 1e300}])
 def test_a_figure_of_impossibly_many_images_is_left_out(examples: dict[str, float]) -> None:
     odd = event("evaluated", "b", 1, accuracy=0.5, **examples)
     page = model_card.write(told(DESCRIBED, EVALUATED[0], EVALUATED[2], odd))
-    assert ["photo", "4", "25.0 %", "75.0 %", "30.1 to 95.4 %"] in rows(page)  # a's 3 of 4 alone
+    assert "75.0 % on 4 test images (95 % interval 30 to 96)" in page  # a's 3 of 4 alone
+    assert ["b", "6", "2", "4", "–", "50.0"] in rows(page)
 
 
 def test_the_card_says_whose_the_images_were() -> None:

@@ -16,7 +16,7 @@ HIDING = {"workers.execution.failures", "api.archive", "cli.compose.owner_folder
 """These replace a path, a URL or a host in any text."""
 LAYING_OUT = {
     "infra.terminal.formatting", "orchestrator.monitoring.progress_display", "cli.join", "cli.result_options",
-    "cli.review", "data.public_images", "discovery.show.public_folder", "reports._evaluation_text",
+    "cli.review", "data.public_images", "discovery.show.public_folder", "reports.evaluation_document",
 }  # fmt: skip
 """These colour, sort or reword the notes and hints of the command that prints them. Add none."""
 

@@ -1,5 +1,7 @@
 """No verdict rests on a few images, and the result says how many there are."""
 
+from math import ceil, floor
+
 import pytest
 import torch
 from scipy.stats import binomtest
@@ -40,9 +42,8 @@ def baselines(joint, commonest=None):
 def test_tiny_owners_stay_in_the_mean_but_decide_nothing():
     text = said(clinic=owner(160, 144, 96), north=owner(3, 0, 3), south=owner(3, 0, 3))
     low, high = (100 * end for end in binomtest(144, 166).proportion_ci(method="wilson"))
-    assert "an accuracy of 30.0 %" in text and "made the model worse" not in text
-    assert f"86.7 % (144 of 166; 95 % interval {low:.1f}-{high:.1f}; 61.4 % without training)" in text
-    assert "north (3 test images), south (3 test images)" in text
+    assert f"86.7 % on 166 test images (95 % interval {floor(low)} to {ceil(high)}), against 61.4 %" in text
+    assert text.index("86.7 %") < text.index("Mean of 3 owners: 30.0 %") and "made the model worse" not in text
 
 
 def test_tiny_owners_do_not_hide_that_training_did_harm():
@@ -50,9 +51,12 @@ def test_tiny_owners_do_not_hide_that_training_did_harm():
     assert "made the model worse (86.7 to 51.8 %)" in text
 
 
-@pytest.mark.parametrize(("pairs", "is_shown"), [(0, False), (3 * 30 * 29 / 2, True)], ids=["images", "three patients"])
-def test_owners_of_equal_size_need_the_second_figure_only_with_few_patients(pairs, is_shown):
-    assert ("all test images" in said(north=owner(90, 80), south=owner(90, 70, grouped_pairs=pairs))) == is_shown
+@pytest.mark.parametrize(
+    ("pairs", "is_small"), [(0, False), (3 * 300 * 299 / 2, True)], ids=["images", "three patients"]
+)
+def test_many_images_of_few_patients_are_too_small_a_test(pairs, is_small):
+    text = said(north=owner(900, 800), south=owner(900, 700, grouped_pairs=pairs))
+    assert "1,800 test images" in text and text.startswith("Result: the test is too small") == is_small
 
 
 @pytest.mark.parametrize(

@@ -11,10 +11,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.infra.settings import require_extra
-from quorate.reports import plain_text
+from quorate.reports import plain_text, run_document
+from quorate.reports._classes import taken_for
+from quorate.reports._sections import Room
 from quorate.reports.html import page, run_tables
 from quorate.reports.html.charts import NAMED, charts
-from quorate.reports.html.confusion import MOST, matrix, taken_for
+from quorate.reports.html.confusion import MOST, matrix
 from quorate.reports.html.data import outcomes
 from quorate.reports.html.drawing import spread
 from quorate.schemas.errors import ConfigError
@@ -184,7 +186,7 @@ def test_every_section_is_there_and_the_numbers_that_matter(usual_page: str, usu
     assert {a["id"] for tag, a in read.tags if tag == "h2"} == SECTIONS
     assert sum(tag == "svg" for tag, _ in read.tags) == len(usual_charts) == 8
     shown = " ".join(" ".join(read.text).split())
-    assert "80.0 % ▲ +40.0 40.0 % before training" in shown
+    assert "Mean of 2 owners: 80.0 %" in shown and "mean 40.0 80.0" in shown
     assert "95 B" in shown and "310 B" in shown and "seed: 3" in shown
     assert page.render(told(EVENTS)) == usual_page, "the same findings, the same page"
 
@@ -215,23 +217,24 @@ def test_nothing_in_the_page_comes_from_elsewhere(usual_page: str) -> None:
 def test_a_run_that_has_only_begun_has_a_page_too(count: int) -> None:
     found = told(EVENTS[:count], status="unfinished")
     read = Read(page.render(found))
-    assert next(a["id"] for tag, a in read.tags if tag == "h2") == "worries"
-    assert any(text.startswith("The run has not finished: it is at version") for text in read.text)
+    assert any(text.startswith("Result: run r has not finished: it is at version") for text in read.text)
     assert [a["id"] for tag, a in read.tags if tag == "details"] == FOLDED
 
 
-def test_a_failed_run_says_why_above_everything_but_its_scores(usual_page: str) -> None:
+def test_a_failed_run_says_why_above_everything(usual_page: str) -> None:
     text = page.render(told(EVENTS, status="failed", reason=HOSTILE, versions=9))
-    top = Read(text.partition('id="owners"')[0])
-    assert f"The run failed at version 2 of 9: {HOSTILE}." in top.text
+    top = Read(text.partition("</header>")[0])
+    assert "Result: run r has failed at version 2 of 9." in top.text and f"Reason: {HOSTILE}" in top.text
     assert "What to worry about" not in usual_page
 
 
-def test_an_interval_that_spans_most_of_the_scale_is_left_out() -> None:
+def test_every_class_has_its_interval_and_the_plot_leaves_out_the_widest() -> None:
     # Wilson's interval is 9.5 to 90.5 % for 1 of 2, and 40.4 to 59.6 % for 50 of 100.
     found = told(classified(("ant", "bee"), [(0, 0, 1), (0, 1, 1), (1, 0, 50), (1, 1, 50)]))
-    table = run_tables.classes(found)
-    assert {row[0]: row[table.head.index("recall")] for row in table.rows} == {"ant": "50.0", "bee": "50.0 (40-60)"}
+    document = run_document.so_far(found.timeline, found.events, Room(), 2)
+    (table,) = (section.table for section in document.sections if section.key == "classes")
+    recalls = {row[0]: row[table.head.index("recall")] for row in table.rows}
+    assert recalls == {"ant": "50.0 (9-91)", "bee": "50.0 (40-60)"}
     ann, bob = found.clients
     clients = replace(ann, interval=(0.2, 0.95)), replace(bob, interval=(0.6, 0.8))
     words = Read(charts(replace(found, clients=clients))["accuracy_of_owners"]).text
@@ -264,7 +267,11 @@ def test_of_hundreds_of_clients_and_versions_the_page_stays_small() -> None:
     found = told(events, clients=1000)
     text = page.render(found)
     assert len(names) > NAMED and "owners" not in charts(found)
-    assert text.count("<tr>") == 2 + 2 * page.ROWS and "200 of 1000 owners" in text and "200 of 300 versions" in text
+    assert (
+        text.count("<tr>") == (1 + page.ROWS + 3) + 2 * (1 + page.ROWS)
+        and "200 of 1000 owners" in text
+        and "200 of 300 versions" in text
+    )
     assert len(text) < 1_500_000
 
 

@@ -7,7 +7,7 @@ import torch
 
 from quorate.learning.inference.adapter_file import flatten_groups
 from quorate.orchestrator.outcome import summary
-from quorate.reports import plain_text
+from quorate.reports import run_document
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.messages import ALL
 from quorate.schemas.report import HeldOut, Report
@@ -74,12 +74,15 @@ def test_accuracy_is_of_the_last_version_and_its_mean_and_worst_are_of_training_
     assert (accuracy.mean, accuracy.worst) == ((0.8 + 0.6) / 2, 0.6)
 
 
-def test_the_last_lines_of_a_run_say_whether_training_has_helped() -> None:
-    assert list(plain_text._findings(_report())) == [
-        "accuracy from zero-shot to version 2: mean 45.0 to 70.0 %, worst owner 40.0 to 60.0 %, "
-        "held out sketch 30.0 to 35.0 %",
-    ]
-    assert not list(plain_text._findings(_report(without=("evaluated",))))
+def test_the_table_of_owners_says_whether_training_has_helped() -> None:
+    def scores(report: Report) -> dict[str, list[str]]:
+        (owners,) = (s for s in run_document.of_run(report, JOURNAL).sections if s.key == "owners")
+        return {row[0]: [cell.split()[0] for cell in row[4:]] for row in owners.table.rows}
+
+    found = scores(_report())
+    assert (found["mean"], found["worst"]) == (["45.0", "70.0"], ["40.0", "60.0"])
+    assert found["sketch (held out)"] == ["30.0", "35.0"]
+    assert not any(scores(_report(without=("evaluated",))).values())
 
 
 def test_who_did_not_answer_the_evaluation_is_listed_with_null_and_does_not_count_in_the_mean() -> None:

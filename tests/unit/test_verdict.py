@@ -1,6 +1,7 @@
 """What a report says about joining, from journals written by hand."""
 
 import io
+from pathlib import Path
 
 import pytest
 from rich.console import Console
@@ -42,8 +43,7 @@ def started(**experiment):
 
 def printed(found):
     console = Console(file=io.StringIO(), width=80)
-    plain_text.print_report(found, console)
-    plain_text._print_sentences(verdicts(found), console)
+    plain_text.print_report(found, Path("elsewhere"), console)
     return console.file.getvalue()
 
 
@@ -164,7 +164,7 @@ def test_a_site_that_comes_late_or_leaves_early_invents_no_gain():
         make_event("evaluated", 1, 0, name, accuracy=a, zero_shot=a) for name, a in (("ann", 0.5), ("bob", 0.1))
     )
     for found in (report(ann, ann={"accuracy": 0.5}, bob={"accuracy": 1.0}), report(ann, bob, ann={"accuracy": 0.5})):
-        assert "mean 50.0 to 50.0 %, worst owner 50.0 to 50.0 %" in "\n".join(plain_text._findings(found))
+        assert "mean 50.0 50.0 worst 50.0 50.0" in " ".join(printed(found).split())
 
 
 @pytest.mark.parametrize(("score", "best"), [("accuracy", 0), ("balanced_accuracy", 1), ("f1", 1)])

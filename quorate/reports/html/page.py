@@ -42,9 +42,9 @@ def render(data: PageData, pictures: Sequence[Picture] = (), attached: Sequence[
     report, experiment = data.timeline.report, data.started.get("experiment", {})
     room = Room(ROWS, is_wide=True)
     if report:
-        document = run_document.of_run(report, getattr(data, "events", ()), room, attached)
+        document = run_document.of_run(report, data.events, room, attached)
     else:
-        document = run_document.so_far(data.timeline, getattr(data, "events", ()), room, data.evaluated or 0)
+        document = run_document.so_far(data.timeline, data.events, room, data.evaluated or 0)
     plots = {name: Markup(svg) for name, svg in charts(data).items()}  # safe: matplotlib escapes names
     return template("run.html").render(
         document=document,

@@ -1,0 +1,100 @@
+"""The first screen of a run's document answers a reviewer's questions, in the same plain words everywhere."""
+
+import html
+import re
+from pathlib import Path
+
+import pytest
+
+from quorate.orchestrator.outcome import summary
+from quorate.reports import plain_text, run_document
+from quorate.reports.html.file import notebook_text
+from quorate.reports.html.templates import template
+from quorate.use.export import model_card
+from tests.support.card_data import event, told
+
+JARGON = re.compile(r"(?i)\b(fold|constant|floor|visitor|share|quorum|zero-shot|inner block|settled)")
+SITES = ["east", "north", "south", "west"]
+MASKS = {"sites": SITES, "secure_aggregation": {"max_value": 8.0}, "rounds": {"floor": 3}}
+NOISE = {"sites": SITES, "privacy": {"epsilon": 8, "delta": 1e-5, "unit": "image"}}
+SPLIT = {"train": 48, "val": 6, "test": 6}
+EARLIER = event("continued", run="second", version=9, ancestors=[{"run": "second", "version": 9, "owners": SITES[:3]}])
+
+
+def journal(experiment, *more, split=SPLIT, images=6):
+    known = {"method": {"name": "logistic"}, "model": {"backbone": {"name": "tiny"}}, **experiment}
+    described = {"clients": dict.fromkeys(SITES, split), "held_out": [], "classes": ["cat", "dog"]}
+    scores = [event("evaluated", site, 1, accuracy=5 / 6, zero_shot=0.5, examples=images) for site in SITES if images]
+    events = [event("started", experiment=known), event("described", **described), *more]
+    return [*events, *scores, event("finished", version=1, status="finished")]
+
+
+def document_of(events):
+    return run_document.of_run(report_of(events), events)
+
+
+def report_of(events):
+    return summary.at_version(summary.build_report("r", events, None), events, 1)
+
+
+def answers(events):
+    return {point.label: point.text for point in document_of(events).points}
+
+
+def words(text):
+    return " ".join(text.split())
+
+
+@pytest.mark.parametrize("experiment", [MASKS, NOISE, {"sites": SITES}, {"data": {"name": "folder"}}])
+def test_text_page_notebook_and_card_begin_with_the_same_plain_sentences(experiment, tmp_path):
+    events = journal(experiment, EARLIER)
+    report, document = report_of(events), document_of(events)
+    page = template("document.html").render(document=document).partition("</header>")[0]
+    shown = [
+        "\n".join(plain_text.summary_lines(report, Path("elsewhere"), 80, events=events)),
+        *(html.unescape(re.sub("<[^>]*>", "", text)) for text in (page, notebook_text(report, events, tmp_path))),
+        re.sub(r"[\\*]", "", model_card.write(told(*events)).partition("## Use")[0]),
+    ]
+    assert len(document.points) == 4 and not JARGON.search(" ".join(document.first_screen))
+    for text in map(words, shown):
+        places = [text.index(paragraph) for paragraph in document.first_screen]
+        assert places == sorted(places)
+
+
+@pytest.mark.parametrize(("images", "is_small"), [(6, True), (600, False)])
+def test_the_score_has_its_images_and_its_interval_and_a_small_test_is_said_first(images, is_small):
+    answer, mean = document_of(journal(MASKS, images=images)).result
+    assert re.search(rf"83\.3 % on {4 * images:,} test images \(95 % interval \d+ to \d+\)", answer)
+    assert ("more random labels" in answer.partition("83.3")[0]) == is_small
+    assert "4 owners" in mean and "83.3 %" in mean
+
+
+def test_it_names_the_task_the_method_the_earlier_run_and_the_owners():
+    said = answers(journal(MASKS, EARLIER))
+    assert all(fact in said["Model:"] for fact in ("2 classes", "cat, dog", "logistic", "tiny", "second"))
+    assert all(fact in said["Images:"] for fact in ("240", *SITES, "not on record"))
+
+
+def test_it_says_how_many_images_a_model_chose():
+    said = answers(journal(MASKS, split=SPLIT | {"chosen": 48, "drawn": 12}))["Images:"]
+    assert "A model chose 192 of the 240" in said and "48" in said
+
+
+def test_sites_that_keep_their_counts_get_none():
+    said = answers(journal(NOISE, split={"uncounted": True}, images=0))["Images:"]
+    assert re.findall(r"\d+", said) == ["4"] and "do not tell" in said
+
+
+@pytest.mark.parametrize(
+    ("experiment", "facts"),
+    [(MASKS, ["are masked", "can expose"]), (NOISE, ["noise", "epsilon 8"]), ({"sites": SITES}, ["No masks or noise"])],
+)
+def test_it_says_what_protected_the_sites(experiment, facts):
+    said = answers(journal(experiment))["Protection:"]
+    assert all(fact in said for fact in ["kept its images", *facts]) and "west" not in said
+
+
+@pytest.mark.parametrize(("experiment", "is_named"), [(MASKS, True), (MASKS | NOISE, False)])
+def test_it_names_the_site_that_exact_sums_of_two_runs_can_expose(experiment, is_named):
+    said = answers(journal(experiment, EARLIER))["Protection:"]
+    assert ("west" in said) == is_named and "north" not in said
