@@ -27,8 +27,9 @@ __all__ += [
 ]  # fmt: skip
 
 if TYPE_CHECKING:
+    from quorate.api.comparing import compare
     from quorate.api.comparison import Comparison
-    from quorate.api.functions import adapt, check, compare, evaluate, load, run, submit
+    from quorate.api.functions import adapt, check, evaluate, load, run, submit
     from quorate.api.labelling import next_images
     from quorate.api.result import Result
     from quorate.api.submitted_run import SubmittedRun
@@ -57,6 +58,7 @@ else:
         "train": "api.training",
         "init": "api.training",
         "next_images": "api.labelling",
+        "compare": "api.comparing",
         "Comparison": "api.comparison",
         "Progress": "orchestrator.launching.progress",
         "Result": "api.result",

@@ -20,6 +20,7 @@ from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent, unit_word
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.class_changes import ClassChanges
+from quorate.schemas.scores.headline import Headline
 from quorate.schemas.scores.untested import SiteTest
 from quorate.schemas.waiting import WaitingEvent
 
@@ -90,11 +91,13 @@ class StartedEvent(Facts):
     earlier: in a site's copy, the run that this one started from.
     personal_models, untrained_shared: what the method is like. A site's copy and some stored runs do not say it.
     split_numbers: in a site's copy, as in `ClosedEvent` for any sum.
+    plugin_code: a digest of the code of each plugin from outside Quorate. A stored run may lack it.
     """
 
     experiment: dict[str, Any] = {}
     seed: int = 0
     code_version: str = ""
+    plugin_code: dict[str, str] = {}
     virtual: bool = True
     site: str = ""
     earlier: str = ""
@@ -158,6 +161,7 @@ class DescribedEvent(Owners):
     """The owners of version 0. skipped: unreadable files by site. unknown: names in `simulate`. missing: sites.
 
     images, test_images: in a simulation, digests of all images and of those that are tested on.
+    held_out_images: one of those that no owner has, such as the central test set.
     site_classes: the classes of each site. same_members: every masked sum must have the owners of the first one.
     """
 
@@ -169,6 +173,7 @@ class DescribedEvent(Owners):
     missing: tuple[str, ...] = ()
     images: str = ""
     test_images: str = ""
+    held_out_images: str = ""
     same_members: bool = False
 
 
@@ -336,6 +341,7 @@ class DeliveredEvent(Facts):
     expected: the sites that are not ready yet, or are offline and may still return. More versions may then follow.
     """
 
+    headline: Headline = Headline()
     measure: str = "accuracy"
     mean: float | None = None
     worst: float | None = None

@@ -26,10 +26,15 @@ def resolve_file(path: Path, overrides: Iterable[str] = ()) -> Resolved:
     Relative paths in the file start from its folder, those in overrides from the current one, as the shell completes
     them. Raises ConfigError, PluginError.
     """
+    return resolve_document(read_document(path, overrides), path.absolute().parent)
+
+
+def read_document(path: Path, overrides: Iterable[str] = ()) -> Document:
+    """Return what a file and its overrides say. Raises ConfigError."""
     document = Document(path)
     for override in overrides:
         _override(document, override)
-    return resolve_document(document, path.absolute().parent)
+    return document
 
 
 def resolve_document(document: Document, folder: Path) -> Resolved:

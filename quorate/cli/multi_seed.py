@@ -17,6 +17,7 @@ from quorate.infra.terminal.formatting import echo, listed, print_error, stdout
 from quorate.orchestrator.experiment.loader import normalised, plan, resolve_file
 from quorate.orchestrator.experiment.refused_changes import refusal
 from quorate.orchestrator.launching import launcher, run_names
+from quorate.orchestrator.launching.trials import MAX_SEEDS
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.journal import read_short_names
 from quorate.orchestrator.storage.more_versions import is_extension
@@ -31,7 +32,6 @@ from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.migrations import experiments
 from quorate.schemas.validation_errors import parse
 
-MAX_SEEDS = 1000
 _WORRY_LINES = 6
 _FIGURE = re.compile(r"(?<![\w-])[-+]?\d[\d.,]*")
 """A number that is not part of a name such as `north-0`."""
@@ -66,11 +66,11 @@ def run_seeds(
     if ended := [n for n in last if exists(FOLDER / n / "report.json")]:
         compare_runs(ended, as_json=as_json)
         if not as_json:
-            _print_worries(ended)
+            print_worries(ended)
     return max(codes)
 
 
-def _print_worries(runs: Sequence[str]) -> None:
+def print_worries(runs: Sequence[str]) -> None:
     """Print each worry once, with its runs unless all have it. It goes to stderr, so stdout has only the comparison."""
     having = defaultdict[str, dict[str, str]](dict)
     for run in runs:

@@ -3,7 +3,7 @@
 Runs that had the same images and differ only in their seed form a group.
 
 A simulation recognises images by their contents and names, so a renamed image counts as another one. Of runs with
-sites, only the numbers of images are compared. Intervals use Student's t, and need three seeds.
+sites, only the numbers of images are compared. `comparison_estimates` has the statistics.
 """
 
 import re
@@ -16,46 +16,55 @@ from typing import Any
 from pydantic import ValidationError
 
 from quorate.infra.terminal.formatting import dotted
-from quorate.orchestrator.outcome import absences, overall, private_scores, reviews
-from quorate.orchestrator.outcome.confidence_intervals import mean_interval
-from quorate.orchestrator.outcome.retrieval import retrieval_at
+from quorate.orchestrator.outcome import absences, private_scores, reviews
+from quorate.orchestrator.outcome.central_test import central_test_at
 from quorate.orchestrator.storage.places import in_project
-from quorate.reports import retrieval
-from quorate.schemas.advice import Command
+from quorate.reports.comparison_estimates import Sample, differences, estimates, image_counts
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events._image_sets import ImageSet
-from quorate.schemas.from_events.comparison import ComparedRun, Comparison, Difference, Estimate, SeedGroup
+from quorate.schemas.from_events.comparison import ComparedRun, Comparison, Difference, SeedGroup
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.headline import headline_at
 from quorate.schemas.from_events.measure import Measure, measured
+from quorate.schemas.from_events.overall import noisy_scores_at
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.report import Accuracies
 from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import Event
+from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.intervals import Estimate
 
-MEASURES = ("mean", "gain", "worst", "held_out")
+LONGEST_NAME = 32
+"""Characters of a group's name with its settings. Groups that need more get numbers."""
+
+_CODE = "code of "
+"""How the settings begin that hold the digest of a plugin."""
+
+_OTHER_TESTS = {
+    False: "the test images differ, so the accuracies are not comparable",
+    True: "the owners' test images differ, so compare only the scores on the central test set",
+}
 
 NUMBER = re.compile(r"[-+]?[0-9]{1,17}(\.[0-9]*)?([eE][-+]?[0-9]{1,2})?")
 """A number that is written as text."""
 
-Seeds = dict[str, dict[int, float]]
-"""{measure: {seed: value}}."""
-
 
 @dataclass(frozen=True)
-class _Run:
+class _Run(Sample):
     """A run. settings: all that distinguishes its group from others, so neither name nor seed.
 
-    scores: those of its owners, in its measure.
+    scores: those of its owners, in its measure. has_own_models: each owner is scored with a model of its own.
     """
 
-    line: ComparedRun
     experiment: Experiment
     settings: dict[str, Any]
-    images: ImageSet
     notes: Sequence[str]
     measure: Measure
     scores: Accuracies
+    has_own_models: bool
 
 
 def compare(journals: Mapping[str, Sequence[Event]]) -> Comparison:
@@ -64,26 +73,33 @@ def compare(journals: Mapping[str, Sequence[Event]]) -> Comparison:
     if len(objectives := sorted({run.experiment.objective for run in runs})) > 1:
         message = f"accuracy means different things for the objectives {' and '.join(objectives)}"
         raise ConfigError(message, hint="compare the runs of one objective")
-    if any(run.measure == "accuracy" for run in runs):
+    measures = {run.measure for run in runs if run.line.mean is not None}
+    if len(measures) > 1:  # a stored run may have only accuracies
+        return _compared([_without_headline(run) if run.measure != "accuracy" else run for run in runs])
+    if measures <= {"accuracy"}:
         return _compared(runs)
-    shown = [replace(run, line=run.line.model_copy(update=_figures(run.scores))) for run in runs]
-    return _compared(runs).model_copy(update={f"by_{runs[0].measure.lower()}": _compared(shown)})
+    shown = [replace(run, line=run.line.model_copy(update=_figures(run.scores, run.line.headline))) for run in runs]
+    return _compared(runs).model_copy(update={f"by_{measures.pop().lower()}": _compared(shown)})
+
+
+def _without_headline(run: _Run) -> _Run:
+    note = f"{run.line.run}: its {run.line.headline.name} is left out, because another run has none"
+    line = run.line.model_copy(update={"headline": Headline(), "central_test": None})
+    return replace(run, line=line, notes=[*run.notes, note])
 
 
 def _compared(runs: Sequence[_Run]) -> Comparison:
     groups = _groups(runs)
-    names = {run.line.run: name for name, members in groups.items() for run in members}
-    settings = {name: dotted(members[0].settings) | _data(members[0], runs) for name, members in groups.items()}
-    by_seed = {name: _by_seed(members) for name, members in groups.items()}
-    first, *others = by_seed
-    differences = [_difference(other, first, by_seed) for other in others]
+    letters = {run.line.run: letter for letter, members in groups.items() for run in members}
+    settings = {letter: dotted(members[0].settings) | _data(members[0], runs) for letter, members in groups.items()}
+    names = _names(settings)
+    first, *others = groups
+    paired = (Difference(group=g, minus=first, estimates=differences(groups[g], groups[first])) for g in others)
     return Comparison(
-        runs=tuple(run.line.model_copy(update={"group": names[run.line.run]}) for run in runs),
-        groups=tuple(
-            _group(name, members, _differing(settings[name], settings.values())) for name, members in groups.items()
-        ),
-        differences=tuple(d for d in differences if d.estimates),
-        notes=(*_notes(runs), *(note for run in runs for note in run.notes)),
+        runs=tuple(run.line.model_copy(update={"group": letters[run.line.run]}) for run in runs),
+        groups=tuple(_group(g, names[g], groups[g], _differing(settings[g], settings.values())) for g in groups),
+        differences=tuple(difference for difference in paired if difference.estimates),
+        notes=(*_notes(runs), *_about_groups(groups, names), *(note for run in runs for note in run.notes)),
     )
 
 
@@ -108,13 +124,16 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
     except ValidationError:
         raise ConfigError(f"run {name} was made by another version of quorate and cannot be compared") from None
     closes = [e for e in events if e.event == "closed"]
+    headline = headline_at(totals.evaluations, totals.version)
     line = ComparedRun(
         run=name,
         group="",
         seed=experiment.seed,
         status=totals.finished.status if totals.finished else "unfinished",
         version=totals.version,
-        **_figures(totals.evaluations.report(totals.version)),
+        headline=headline,
+        central_test=central_headline(totals.evaluations, totals.version),
+        **_figures(totals.evaluations.report(totals.version), headline),
         bytes_up=totals.bytes_up,
         bytes_down=totals.bytes_down,
         seconds=closes[-1].at - events[0].at if closes else 0.0,
@@ -122,26 +141,37 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
     )
     settings = _numbers(experiment.model_dump(mode="json", exclude={"name", "seed", "legacy"}))
     settings["code_version"] = totals.started.code_version
+    settings |= {_CODE + plugin: code for plugin, code in totals.started.plugin_code.items()}
     measure, shown = measured(totals.evaluations)
     notes = [absences.footnote(name)] if totals.evaluations.left_out(totals.version) else []
-    notes += [f"{name}: {said}" for said in _remarks(events, totals, measure, line.mean)]
+    notes += [f"{name}: {said}" for said in _remarks(events, totals, measure, headline)]
     images = ImageSet.of(experiment, totals)
-    return _Run(line, experiment, settings, images, notes, measure, shown.report(totals.version))
+    has_own_models = totals.evaluations.scored_with(totals.version) == "personal"
+    return _Run(line, images, experiment, settings, notes, measure, shown.report(totals.version), has_own_models)
 
 
-def _remarks(events: Sequence[Event], totals: Totals, measure: Measure, mean: float | None) -> Iterator[str]:
+def central_headline(evaluations: Evaluations, version: int) -> Headline | None:
+    """The score of a version on the central test set, in the form of a headline; None if it has none."""
+    if (found := central_test_at(evaluations, version)) is None:
+        return None
+    score = Estimate(value=found.value, low=found.low, high=found.high)
+    return Headline(measure=found.measure, score=score, images=found.images, zero_shot=found.zero_shot)
+
+
+def _remarks(events: Sequence[Event], totals: Totals, measure: Measure, headline: Headline) -> Iterator[str]:
     known, version = totals.evaluations, totals.version
     yield from absences.sentences(absences.find(events, known, version) if totals.finished else ())
     yield from reviews.warning(reviews.review_at(known, version), measure)
-    yield from overall.sentences(overall.overall_at(known, version), mean)[:1]
-    if noisy := private_scores.noisy_scores_at(known, version):
-        yield f"{private_scores.headline(noisy)}, from noisy counts"
-    if recalls := retrieval_at(known, version):
-        yield retrieval.headline(recalls)
+    if noisy := noisy_scores_at(known, version):
+        yield f"the accuracy is {private_scores.figure(noisy.accuracy)}, from noisy counts"
+    elif headline.unstated not in (None, "untested"):
+        yield f"the {headline.name} is {headline}"
 
 
-def _figures(scores: Accuracies) -> dict[str, Any]:
-    """The fields of a `ComparedRun` that say how good it is."""
+def _figures(scores: Accuracies, headline: Headline) -> dict[str, Any]:
+    """The fields of a `ComparedRun` about its owners. Near copies would inflate them like the headline."""
+    if headline.unstated == "near_copies":
+        return {}
     before, after = scores.change()
     held_out = [h.final for h in scores.held_out.values() if h.final is not None]
     return {
@@ -169,7 +199,7 @@ def _groups(runs: Iterable[_Run]) -> dict[str, list[_Run]]:
     groups: dict[str, list[_Run]] = {}
     for run in runs:
         fitting = (name for name, members in groups.items() if _belongs(run, members))
-        groups.setdefault(next(fitting, _group_name(len(groups))), []).append(run)
+        groups.setdefault(next(fitting, _letter(len(groups))), []).append(run)
     return groups
 
 
@@ -188,6 +218,7 @@ def _notes(runs: Sequence[_Run]) -> Iterator[str]:
     firsts = {run.line.seed: run for run in reversed(runs)}
     causes: dict[tuple[str, str], list[str]] = {}
     have_seeds_split = False
+    has_one_central_test = all(run.is_comparable(runs[0], "central_test") for run in runs)
     for run in runs:
         first = runs[0] if firsts[run.line.seed] is run else firsts[run.line.seed]
         if not run.images.has_other_test(first.images):
@@ -199,8 +230,9 @@ def _notes(runs: Sequence[_Run]) -> Iterator[str]:
         else:
             have_seeds_split = True
     for (cause, reference), others in causes.items():
-        why = f"{', '.join(others)} had {cause} than {reference}"
-        yield f"the test images differ, so the accuracies are not comparable: {why}"
+        yield f"{_OTHER_TESTS[has_one_central_test]}: {', '.join(others)} had {cause} than {reference}"
+    if any(cause == "another split" for cause, _ in causes) and all(run.experiment.data for run in runs):
+        yield advise("{} gives all methods one split", Command("compare", "EXPERIMENT", Flag("method", ["A", "B"])))
     if have_seeds_split:
         yield "each seed draws other test images from the same data"
     if len(runs) > 1 and any(run.experiment.privacy for run in runs):
@@ -211,43 +243,54 @@ def _with_count(run: _Run) -> str:
     return f"{run.line.run} ({run.images.test_count:,} test images)"
 
 
-def _group_name(number: int) -> str:
+def _letter(number: int) -> str:
     return string.ascii_lowercase[number] if number < 26 else f"g{number + 1}"
 
 
-def _group(name: str, members: Sequence[_Run], differs: dict[str, Any]) -> SeedGroup:
+def _about_groups(groups: Mapping[str, Sequence[_Run]], names: Mapping[str, str]) -> Iterator[str]:
+    firsts = [members[0] for members in groups.values()]
+    for key in dict.fromkeys(key for run in firsts for key in run.settings if key.startswith(_CODE)):
+        if len({run.settings[key] for run in firsts if key in run.settings}) > 1:
+            yield f"the {key} differs between the runs, so they are not averaged"
+    personal = [names[letter] for letter, members in groups.items() if members[0].has_own_models]
+    if 0 < len(personal) < len(groups):
+        yield f"with {', '.join(personal)}, each owner's test images are scored by that owner's own model"
+
+
+def _names(settings: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
+    """The name of each group: its method, and if it shares that, the settings that differ or else a number."""
+    by_method: dict[str, list[str]] = {}
+    for letter, own in settings.items():
+        by_method.setdefault(own["method.name"].rpartition(":")[2].partition(".")[0], []).append(letter)
+    names = {}
+    for method, letters in by_method.items():
+        rivals = [settings[letter] for letter in letters]
+        told = [" ".join([method, *_assignments(_differing(own, rivals))]) for own in rivals]
+        if len(letters) > 1 and (len(set(told)) < len(told) or max(map(len, told)) > LONGEST_NAME):
+            told = [f"{method} {number}" for number in range(1, len(letters) + 1)]
+        names |= dict(zip(letters, told, strict=True))
+    return names
+
+
+def _assignments(settings: Mapping[str, Any]) -> Iterator[str]:
+    for path, value in settings.items():
+        if value != {}:
+            yield f"{path.removeprefix('method.params.').removesuffix('.name')}={value}"
+
+
+def _group(letter: str, name: str, members: Sequence[_Run], differs: dict[str, Any]) -> SeedGroup:
     experiment = members[0].experiment
     return SeedGroup(
-        group=name,
+        group=letter,
+        name=name,
         method=experiment.method.name,
         codec=experiment.codec.name,
         mode=round_mode(experiment.rounds),
         differs=differs,
         runs=tuple(run.line.run for run in members),
-        estimates=_estimates(_by_seed(members)),
+        estimates=estimates(members),
+        images=image_counts(members),
     )
-
-
-def _by_seed(members: Iterable[_Run]) -> Seeds:
-    """The measures of the finished runs. Runs with the same seed count once, with their mean."""
-    collected: dict[str, dict[int, list[float]]] = {measure: {} for measure in MEASURES}
-    for line in (run.line for run in members if run.line.status == "finished"):
-        for measure in MEASURES:
-            if (value := getattr(line, measure)) is not None:
-                collected[measure].setdefault(line.seed, []).append(value)
-    return {measure: {seed: fmean(values) for seed, values in seeds.items()} for measure, seeds in collected.items()}
-
-
-def _estimates(by_seed: Seeds) -> dict[str, Estimate]:
-    return {measure: mean_interval(list(seeds.values())) for measure, seeds in by_seed.items() if seeds}
-
-
-def _difference(name: str, minus: str, by_seed: Mapping[str, Seeds]) -> Difference:
-    """The paired difference over at least two common seeds. Pairing removes what a seed does to both groups."""
-    own, other = by_seed[name], by_seed[minus]
-    common = {measure: sorted(own[measure].keys() & other[measure].keys()) for measure in MEASURES}
-    paired = {m: {s: own[m][s] - other[m][s] for s in seeds} for m, seeds in common.items() if len(seeds) > 1}
-    return Difference(group=name, minus=minus, estimates=_estimates(paired))
 
 
 def _differing(settings: Mapping[str, Any], groups: Collection[Mapping[str, Any]]) -> dict[str, Any]:

@@ -21,12 +21,13 @@ UNLEARNED = ("test", "free")
 
 
 def digests(record: SplitRecord | None) -> dict[str, str]:
-    """The facts `images` and `test_images` of the event `described`. The first is the same for every seed."""
+    """The digests of the event `described`. That of `images` is the same for every seed."""
     if record is None:
         return {}
     tested = [text for use, text in record.keys.items() if use in UNLEARNED]
     tested += () if record.keys.get("test") else record.folds
-    return {"images": _digest(record.keys.values()), "test_images": _digest(tested)}
+    held_out = {"held_out_images": _digest([free])} if (free := record.keys.get("free")) else {}
+    return {"images": _digest(record.keys.values()), "test_images": _digest(tested), **held_out}
 
 
 def _digest(texts: Iterable[str]) -> str:
@@ -36,14 +37,19 @@ def _digest(texts: Iterable[str]) -> str:
 
 @dataclass(frozen=True)
 class ImageSet:
-    """The images of a run. count, test_count: of its clients. A digest is empty if it is unknown."""
+    """The images of a run. A digest is empty if it is unknown.
+
+    count, test_count: of its clients. testable_count: those of them that any seed could draw for the test.
+    """
 
     seed: int
     count: int
     test_count: int
+    testable_count: int
     count_depends_on_seed: bool
     digest: str
     test_digest: str
+    held_out_digest: str
 
     @classmethod
     def of(cls, experiment: Experiment, totals: Totals) -> Self:
@@ -54,9 +60,11 @@ class ImageSet:
             seed=experiment.seed,
             count=sum(split.images for split in splits),
             test_count=sum(split.tested for split in splits),
+            testable_count=sum(split.images - split.chosen for split in splits),
             count_depends_on_seed=partition is not None and partition.name not in DEAL_OUT_ALL,
             digest=totals.described.images,
             test_digest=totals.described.test_images,
+            held_out_digest=totals.described.held_out_images,
         )
 
     def has_other_data(self, other: Self) -> bool:
@@ -74,6 +82,12 @@ class ImageSet:
         if self.test_digest and other.test_digest:
             return self.test_digest != other.test_digest
         return self.has_other_data(other)
+
+    def has_same_held_out(self, other: Self) -> bool:
+        """Whether the runs are known to have had the same images besides those of their clients."""
+        if self.held_out_digest and other.held_out_digest:
+            return self.held_out_digest == other.held_out_digest
+        return not self.has_other_data(other)
 
 
 def _differ(one: str, other: str) -> bool:

@@ -18,6 +18,7 @@ from quorate.orchestrator.engine.effects import awaited_clients, encoding, first
 from quorate.orchestrator.engine.effects.context import Context, Effects
 from quorate.orchestrator.engine.effects.publisher import OUTPUTS, Publisher
 from quorate.orchestrator.engine.effects.registration import read_description
+from quorate.orchestrator.experiment.outside_plugins import plugin_code
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import too_few_owners
 from quorate.orchestrator.privacy import key_holder_client
@@ -91,6 +92,8 @@ class Startup(Effects):
             details["personal_models"] = True
         if not plan.method.traits.trains_shared:
             details["untrained_shared"] = True
+        if code := plugin_code(plan):
+            details["plugin_code"] = code
         journal.record("started", self.clock.now(), 0, experiment=plan.experiment.model_dump(mode="json"), **details)
         started = journal.events[0]
         journal.events[0] = started.model_copy(update={"wall": self._first_attempt(since or started.wall)})
