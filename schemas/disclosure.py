@@ -147,8 +147,8 @@ RARE = Disclosure(
     is_allowed=lambda policy: policy.per_class,
 )
 NEAR_COPIES = Disclosure(
-    "how many test images have a near-duplicate in training, and the others' accuracy",
-    {"metrics": "copies_searched near_copies accuracy_without_copies"},
+    "how many test images have a near-duplicate in training",
+    {"metrics": "copies_searched near_copies"},
     kind=Kind.SCORES,
     when=_WITH_SCORES,
     is_sent=_sends_scores,
@@ -182,7 +182,11 @@ RANKING = Disclosure(
 )
 RECALLS = Disclosure(
     "each owner's recalls of images and captions with their variances, and those of zero-shot and of its own model",
-    {"ClientResult": "recalls", "ReportedRecalls": "images joint variances zero_shot alone"},
+    {
+        "ClientResult": "recalls",
+        "ReportedRecalls": "images joint variances zero_shot alone",
+        "metrics": "validation_recall",
+    },
     kind=Kind.SCORES,
     when=f"with captions, {_WITH_SCORES}",
     is_sent=lambda experiment: _has_captions(experiment) and _sends_scores(experiment),
@@ -315,8 +319,7 @@ DISCLOSURES = (
         "how many images are new or left out of the test, and whether the earlier split is on record",
         {"Description": "split_changes", "SplitChanges": "new not_tested is_complete"},
         kind=Kind.NAMES,
-        when="with `start_from`",
-        is_sent=lambda experiment: experiment.get("start_from"),
+        when="with `start_from`, or if the test leaves out images",
     ),
     Disclosure(
         "how many tested images a review has changed or left out",
@@ -388,7 +391,7 @@ DISCLOSURES = (
     TRAINING,
     Disclosure(
         "each owner's exact accuracies, and about how many patients or other groups its test images are of",
-        {"metrics": f"{' '.join(ACCURACIES)} validation zero_shot examples grouped_pairs"},
+        {"metrics": f"{' '.join(ACCURACIES)} validation validation_examples zero_shot examples grouped_pairs"},
         kind=Kind.SCORES,
         when=f"{_WITH_SCORES}, which also rules out all matrices and histograms",
         is_sent=_sends_scores,
@@ -399,6 +402,14 @@ DISCLOSURES = (
     NEAR_COPIES,
     MATRICES,
     RANKING,
+    Disclosure(
+        "each owner's mean AUC on its validation images, which picks the best version",
+        {"metrics": "validation_auc"},
+        kind=Kind.SCORES,
+        when="with multi-label data and `evaluate.per_class`, and never with a `min_count`",
+        is_sent=RANKING.is_sent,
+        is_allowed=lambda policy: policy.allows_all_counts,
+    ),
     RECALLS,
     CUT_CAPTIONS,
     Disclosure(
@@ -497,7 +508,7 @@ DISCLOSURES = (
 POOL_ONLY = {
     "ClientResult": "pooled_recalls",
     "Description": "split client_classes",
-    "SplitRecord": "keys is_complete keeps_groups had_folds folds labels",
+    "SplitRecord": "keys is_complete keeps_groups had_folds folds labels seen",
     "SplitChanges": "copied grouped shared",
 }
 """Fields that only a simulation fills."""

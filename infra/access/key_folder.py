@@ -35,6 +35,8 @@ from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import digest
 from quorate.schemas.errors import ConfigError
 
+CLASSES = "classes.txt"
+
 IN_FLIGHT_MS = 30_000
 """How long an entry that a loop has authenticated may be on its way to Redis."""
 
@@ -163,8 +165,17 @@ class KeyFolder:
         invitation = Invitation(
             invitation=1, site=site, role=role, bus=env["QUORATE_BUS"], state=env["QUORATE_STATE"], s3=public.s3_url,
             ca=public.ca, password=env["QUORATE_REDIS_PASSWORD"], key=env["QUORATE_WORKER_KEY"],
+            classes=self._classes(),
         )  # fmt: skip
         invitation.save(self.invitation_of(site), f"Keep this file secret. It works once: {join_command(site, role)}")
+
+    def name_classes(self, classes: Sequence[str]) -> None:
+        """Put the classes of the federation into all later invitations."""
+        write_whole(self.path / CLASSES, "\n".join(classes).encode())
+
+    def _classes(self) -> tuple[str, ...]:
+        file = self.path / CLASSES
+        return tuple(file.read_text(encoding="utf-8").split("\n")) if exists(file) else ()
 
     def _public_address(self) -> PublicAddress:
         if (public := public_address(self.path)) is None:

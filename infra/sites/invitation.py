@@ -1,5 +1,6 @@
 """An invitation: the one file with which a site joins. A site keeps its own credentials in the same form."""
 
+import operator
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -15,7 +16,7 @@ from quorate.infra.network.redis_urls import redis_url
 from quorate.infra.network.tls import ca_certificate
 from quorate.infra.settings import Endpoint
 from quorate.schemas.advice import Command, advise
-from quorate.schemas.base import Frozen, Name
+from quorate.schemas.base import Frozen, Label, Name
 from quorate.schemas.errors import ConfigError
 
 RedisUrl = Annotated[str, AfterValidator(redis_url)]
@@ -24,7 +25,7 @@ RedisUrl = Annotated[str, AfterValidator(redis_url)]
 class Invitation(Frozen):
     """bus, state, s3: the coordinator's servers. password: of the site's Redis user. key: as QUORATE_WORKER_KEY.
 
-    ca: the certificate of the coordinator's CA; empty if the system knows it.
+    ca: the certificate of the coordinator's CA; empty if the system knows it. classes: those to label with.
     """
 
     invitation: Literal[1]
@@ -36,6 +37,7 @@ class Invitation(Frozen):
     ca: Annotated[str, AfterValidator(ca_certificate)]
     password: str = Field(repr=False)
     key: str = Field(repr=False, pattern=r"^[\w.-]{1,64}:[0-9a-f]{64}:[0-9a-f]{64}$")
+    classes: tuple[Label, ...] = Field(default=(), exclude_if=operator.not_)
 
     @property
     def address(self) -> str:
@@ -55,7 +57,7 @@ class Invitation(Frozen):
     def save(self, path: Path, comment: str) -> None:
         """Write it as YAML that only its owner can read."""
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        text = yaml.safe_dump(self.model_dump(exclude={"ca"}), sort_keys=False)
+        text = yaml.safe_dump(self.model_dump(mode="json", exclude={"ca"}), sort_keys=False)
         text += yaml.safe_dump({"ca": self.ca}, default_style="|" if self.ca else None).replace('"ca"', "ca", 1)
         write_whole(path, f"# {comment}\n{text}".encode())
 

@@ -20,8 +20,9 @@ def next_images(
     classes: str | Sequence[str] = (),
     *,
     count: int | None = None,
+    test: int | None = None,
     answers: Mapping[Any, Any] | str | Path | None = None,
-    model: str | Path | Result | None = None,
+    model: str | Path | Result | Literal[False] | None = None,
     to: str | Path | None = None,
     backbone: str | None = None,
     roles: Mapping[str, str | Sequence[str] | None] | None = None,
@@ -37,11 +38,14 @@ def next_images(
 
     It returns the same images until one of them has an answer. Of a large archive, each call encodes a further part.
 
-    classes: their names. Later calls remember them, and also `count`, `backbone` and how to read the folder.
+    classes: their names. At a site, they are those of the federation.
+    Later calls remember them, and also `count`, `model`, `backbone` and how to read the folder.
     count: of the images; 20 at first.
+    test: return so many random images instead. Every later run tests on them, and none learns from their patients.
     answers: to save before choosing: the class of each path, with None to skip it; or a table, as for `--answers`. If
     one is wrong, none is saved. An answer that was given before does not undo a correction in the table.
-    model: a run, an export or a result, which helps to choose. to: the table, in place of `labels.csv` in the folder.
+    model: a run, an export or a result, which helps to choose; False for none any more.
+    to: the table, in place of `labels.csv` in the folder.
     backbone: in place of that of the model, or the one that `init` takes.
     roles: the patients, as in `{"group": "name:1"}`. exclude, columns, encoding, match, keep, drop: as in `init`.
     If `answers` is a table, `columns`, `match`, `keep`, `drop` and the role `class` concern only that.
@@ -50,8 +54,9 @@ def next_images(
     Raises ConfigError, DataError, StoreError.
     """
     logs.set_up_library()
-    if count is not None and (isinstance(count, bool) or not isinstance(count, int) or count < 1):
-        raise ConfigError(f"count must be a whole number from 1, not {count!r}")
+    for name, number in (("count", count), ("test", test)):
+        if number is not None and (isinstance(number, bool) or not isinstance(number, int) or number < 1):
+            raise ConfigError(f"{name} must be a whole number from 1, not {number!r}")
     if not isinstance(answers, Mapping | str | os.PathLike | None):
         raise ConfigError(f"answers cannot be a {type(answers).__name__}", hint="pass dict(zip(images, labels))")
     from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
@@ -66,7 +71,9 @@ def next_images(
         to=None if to is None else Path(to),
         size=count,
         backbone=backbone,
-        model=model._wanted if isinstance(model, Result) else None if model is None else Wanted(str(model)),
+        model=model._wanted if isinstance(model, Result) else Wanted(str(model)) if model else None,
+        forgets_model=model is False,
+        test=test or 0,
         choices=Choices.checked((), exclude, columns, None, encoding, roles=roles, match=match, keep=keep, drop=drop),
         is_brief=True,
         labeller=None if labeller is None else str(labeller),
@@ -79,6 +86,7 @@ def next_images(
         elif answers is not None:
             notices += take(session, read_answers(session, Path(answers).expanduser(), options.choices)).warnings()
         images = session.whole_batch(PYTHON)
+        notices += session.cost_of_test()
     for text in (
         *(str(own) for own in session.findings if own.level == "warning"),
         *notices,

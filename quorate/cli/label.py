@@ -13,11 +13,12 @@ from quorate.cli.options import FILE, promise
 from quorate.infra import logs, settings
 from quorate.infra.disk.file_status import exists
 from quorate.infra.terminal.formatting import counted, echo, listed, path_text, percent, plain
-from quorate.schemas.advice import Command, Flag, advise
+from quorate.schemas.advice import Command, Flag, advise, joined
 from quorate.schemas.errors import ConfigError
 
 if TYPE_CHECKING:
     from quorate.discovery.reading import Choices
+    from quorate.use.labelling.next_step import NextStep
     from quorate.use.labelling.opening import Options
     from quorate.use.labelling.session import Session
 
@@ -30,7 +31,9 @@ _NOT_OFFERED = {"layout": (), "root": None, "renames": (), "unknown": ()}
 @click.option("--classes", multiple=True, metavar="A,B", help="""The classes. Quote a name with a comma: '"a, b",c'.""")
 @click.option("--to", type=FILE, metavar="FILE.csv", help="The table of labels, in place of FOLDER/labels.csv.")
 @click.option("--batch", "size", type=click.IntRange(1, 2000), help="Images in a batch.  [default: 20]")
+@click.option("--test", type=click.IntRange(1), metavar="N", help="Ask for N random images, which all test.")
 @click.option("--model", metavar="RUN", help="A run or an export whose model helps to choose.")
+@click.option("--no-model", is_flag=True, help="Forget the last --model.")
 @click.option("--backbone", metavar="NAME", help="In place of that of --model, or the one that `init` takes.")
 @click.option("--next", "next_file", type=FILE, metavar="FILE.csv", help="Write the next batch, and open no page.")
 @click.option("--answers", type=FILE, metavar="FILE", help="Take the labels in this table, and open no page.")
@@ -51,10 +54,11 @@ def label(
     """Label the images in FOLDER on a page, beginning with those that teach most. Nothing leaves this machine.
 
     Each image gets one class. Each answer is saved at once, in a table that `quorate init` reads. A fifth of the images
-    are drawn at random, and only these test a model later.
+    are drawn at random, and only these can test a model later. --test adds images that test in every run.
 
-    Repeat the command to go on. It remembers the classes, the patients, the backbone and the size of a batch. It
-    starts from the labels in a table or in class folders, if there are any.
+    Repeat the command to go on. It remembers the classes, the patients, the model, the backbone and the size of a
+    batch. It starts from the labels in a table or in class folders, if there are any. In the folder of a site, it takes
+    the classes of the federation.
 
     A hidden log beside the table keeps every answer, so you may edit the table at any time. Several people can label
     at once. Each page, and each file of --next, gets other images.
@@ -65,6 +69,10 @@ def label(
     has_page = not (next_file or answers or named["renames"])
     if not has_page and (port is not None or no_browser):
         raise ConfigError("--next, --answers and --rename open no page", hint="leave out --port and --no-browser")
+    if named["test"] and not (has_page or next_file):
+        raise ConfigError("--test needs the page or --next", hint="leave it out; the answers to its batch test anyway")
+    if named["model"] and named["no_model"]:
+        raise ConfigError("--model and --no-model contradict each other", hint="leave out one")
     promise(next_file)
     with ExitStack() as stack:
         if has_page:
@@ -79,13 +87,16 @@ def label(
         session = stack.enter_context(open_session(folder, options, settings.read().cache))
         for line in _found(session):
             _say(line)
-        if has_page and session.has_open_images:
-            serve_page(session, bound, next_commands=_commands(session, folder), opens_browser=not no_browser)
+        if has_page and (session.has_open_images or session.test):
+            if session.test:
+                session.batch()
+            _announce(session)
+            serve_page(session, bound, _next_step(session, folder), opens_browser=not no_browser)
         if answers:
             _take(session, answers.expanduser(), options.choices, is_finished=bool(next_file))
         if next_file:
             _hand_out(session, next_file.expanduser(), answers, options.choices)
-    for line in _summary(session):
+    for line in _summary(session, has_forecast=bool(session.test and next_file)):
         _say(line)
     _say_next(session, folder, next_file)
 
@@ -107,6 +118,8 @@ def _options(named: dict[str, Any], next_file: Path | None, answers: Path | None
         batch_file=next_file,
         renames=_renames(named["renames"]),
         has_answers_file=bool(answers),
+        test=named["test"] or 0,
+        forgets_model=named["no_model"],
     )
 
 
@@ -126,6 +139,14 @@ def _found(session: "Session") -> Iterator[str]:
     yield f"{counted(len(session.classes), 'class')}: {listed(session.classes, 12)}"
     for finding in sorted(session.findings, key=lambda own: own.level == "warning"):
         yield finding.line()
+
+
+def _announce(session: "Session") -> None:
+    """Say what the next labels will do for the test, before anybody gives them."""
+    for line in session.cost_of_test():
+        _say(line)
+    if forecast := session.forecast():
+        _say(joined(" ", ["then,", forecast]) if session.test else forecast)
 
 
 def _take(session: "Session", file: Path, choices: "Choices", *, is_finished: bool) -> None:
@@ -156,10 +177,12 @@ def _hand_out(session: "Session", file: Path, answers: Path | None, choices: "Ch
     write_batch(session, images, file)
     is_partial = progress.is_encoding and progress.encoded
     part = f", chosen among the {progress.encoded:,} that are encoded so far" if is_partial else ""
-    _say(f"wrote {path_text(file)}: {counted(len(images), 'image')}{part}")
+    _say(f"wrote {path_text(file)}: {counted(len(images), 'image')}{' for the test' if session.test else part}")
+    if session.test or not progress.labelled:
+        _announce(session)
 
 
-def _summary(session: "Session") -> Iterator[str]:
+def _summary(session: "Session", *, has_forecast: bool) -> Iterator[str]:
     progress = session.progress()
     yield from ("warning: " + text for text in progress.warnings)
     if not (exists(session.table) and (progress.labelled or progress.skipped)):
@@ -168,6 +191,8 @@ def _summary(session: "Session") -> Iterator[str]:
     skipped = f"; {progress.skipped:,} skipped" if progress.skipped else ""
     yield f"{path_text(session.table)} has {counted(progress.labelled, 'label')} ({counts}){skipped}"
     yield f"random images: {progress.random:,} labelled, {progress.random_skipped:,} skipped"
+    if progress.testing and not has_forecast:
+        yield progress.testing
     if found := progress.accuracy:
         interval = f"{percent(found.low, '')} to {percent(found.high)}"
         yield f"accuracy after the last whole batch: {percent(found.value)} (95 % interval: {interval})"
@@ -180,24 +205,18 @@ def _say_next(session: "Session", folder: Path, handed_out: Path | None) -> None
         named = click.get_current_context().params
         to = Flag("to", path_text(session.table)) if named["to"] else ""
         labeller = Flag("labeller", named["labeller"]) if named["labeller"] else ""
-        again = Command("label", folder, to, labeller, Flag("answers", handed_out), Flag("next", handed_out))
+        more = "" if session.test else Flag("next", handed_out)
+        again = Command("label", folder, to, labeller, Flag("answers", handed_out), more)
         _say(advise("next: fill in its column label, then {}", again))
         return
     if exists(session.table) and session.progress().labelled:
-        _say(advise("to train: {}, then {}", *_commands(session, folder)))
+        _say(_next_step(session, folder).line)
 
 
-def _commands(session: "Session", folder: Path) -> list[str]:
-    """The commands that train on the table."""
-    from quorate.discovery.show.new_experiment import run_name  # noqa: PLC0415
+def _next_step(session: "Session", folder: Path) -> "NextStep":
+    from quorate.use.labelling.next_step import next_step  # noqa: PLC0415
 
-    source = click.get_current_context().params["to"] or folder
-    backbone = Flag("backbone", session.record.backbone) if session.record.backbone else ""
-    file = f"{run_name(source)}.yaml"
-    columns = Flag("column", session.columns) if session.columns else ""
-    force = Flag("force") if exists(Path(file)) else ""
-    settled = (Flag(name, own) for name in ("match", "keep", "drop") if (own := getattr(session.record, name)))
-    return [Command("init", source, columns, *settled, backbone, force), Command("run", file)]
+    return next_step(session, click.get_current_context().params["to"] or folder)
 
 
 def _say(line: str) -> None:

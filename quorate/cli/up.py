@@ -122,9 +122,15 @@ class Stack:
 @click.option("--signed", is_flag=True, help="Sign tasks and answers, and let sites be added. --site implies it.")
 @gateway_options
 @click.option("--key-holder", metavar="NAME|URL", help="Invite a key holder, or use the one at this address.")
+@click.option("--classes", default="", metavar="A,B", help="New invitations pass them on to `quorate label`.")
 @click.option("--move-store", is_flag=True, help="First copy this folder's objects from MinIO to SeaweedFS.")
 def up(
-    workers: int | None, sites: tuple[str, ...], signed: bool, move_store: bool = False, **given: str | Path | None
+    workers: int | None,
+    sites: tuple[str, ...],
+    signed: bool,
+    move_store: bool = False,
+    classes: str = "",
+    **given: str | Path | None,
 ) -> None:
     """Start Valkey, S3, a key holder, workers, Celery Flower and the service for `quorate submit`, until Ctrl-C.
 
@@ -135,6 +141,7 @@ def up(
     """
     refuse_windows("the stack")
     out, options = Console(), _remembered(given)
+    names = _class_names(classes, is_public="public" in options or is_public(FOLDER))
     FOLDER.mkdir(mode=0o700, parents=True, exist_ok=True)
     FOLDER.chmod(0o700)  # a copy from a backup may be open to all, and the servers' files in it always are
     flower_port = local_flower.checked_port()
@@ -150,7 +157,7 @@ def up(
             Federation.checked(FOLDER, options)
             if not _move_store(out, lock, stopped):
                 return
-        federation = Federation.prepare(FOLDER, sites, options) if has_keys else None
+        federation = Federation.prepare(FOLDER, sites, options, names) if has_keys else None
         if workers is None:
             with Status(out, "looking for GPUs"):
                 workers = _default_workers(federation)
@@ -171,6 +178,16 @@ def up(
 def _default_workers(federation: Federation | None) -> int:
     """A worker has a process for each GPU, so a second one would compete for their memory. For sites it distils."""
     return 1 if (federation and federation.gateway) or celery_worker.visible_gpus() else 2
+
+
+def _class_names(text: str, *, is_public: bool) -> tuple[str, ...]:
+    if not text:
+        return ()
+    if not is_public:
+        raise ConfigError("--classes needs --public HOST[:PORT], because only invitations pass them on")
+    from quorate.use.labelling.classes import checked_classes, split_classes  # noqa: PLC0415
+
+    return checked_classes(split_classes(text))
 
 
 def _remembered(given: dict[str, str | Path | None]) -> dict[str, str]:

@@ -41,10 +41,14 @@ class Federation:
         return cls(KeyFolder(folder), access, gateway, warning)
 
     @classmethod
-    def prepare(cls, folder: Path, sites: Sequence[str], options: dict[str, str]) -> "Federation":
+    def prepare(
+        cls, folder: Path, sites: Sequence[str], options: dict[str, str], classes: Sequence[str] = ()
+    ) -> "Federation":
         """Make what is missing: keys, certificate, and a file for each new site. Remembers the checked options."""
         federation = cls.checked(folder, options)
         federation.keys.init()
+        if classes:
+            federation.keys.name_classes(classes)
         federation._add(sites)
         federation.access.save(folder)
         return federation

@@ -6,6 +6,7 @@ train. An empty cell marks a label that existed before, which keeps its role.
 
 from collections import Counter
 from collections.abc import Iterable
+from dataclasses import dataclass
 
 SELECTION_COLUMN = "selection"
 RANDOM = "random"
@@ -20,16 +21,28 @@ GROUP_COLUMN = "group"
 """The column of the patients in such a table."""
 
 
-def what_tests(selections: Iterable[str]) -> str:
-    """Return how many labels with these selections a run tests on. Groups can move the numbers that Quorate splits."""
+@dataclass(frozen=True)
+class Tested:
+    """How many labels a run tests on. Patients and chance can move all numbers but the first.
+
+    drawn: those for the test. others: of the rest, in a plain split. with_folds, with_noise: the same in such runs.
+    """
+
+    drawn: int
+    others: int
+    with_folds: int
+    with_noise: int
+
+    def __str__(self) -> str:
+        noisy = f", {self.with_noise:,} under noise" if self.with_noise < self.others else ""
+        if self.drawn:
+            return f"{self.drawn:,} test in every run, and so do about {self.others:,} of the others{noisy}"
+        return f"about {self.others:,} will test{noisy}, or {self.with_folds:,} if the run can cross-validate"
+
+
+def labels_tested(selections: Iterable[str]) -> Tested:
+    """Return how many labels with these selections test, unless the data give a split."""
     counts = Counter(selections)
     fair = counts[RANDOM] + counts[""]
-    split = min(fair // 2, round((fair + counts[ACTIVE]) / 5))
-    if counts[TEST]:
-        said = f"{counts[TEST]:,} test in every run, and so do about {split:,} of the other labels"
-    else:
-        said = f"about {split:,} will test, or {fair:,} in a run that cross-validates, which masks can rule out"
-    noisy = round(fair / 5)
-    if noisy < split:
-        said += f"; under noise, {noisy:,} in place of {split:,}"
-    return said
+    others = min(fair // 2, round((fair + counts[ACTIVE]) / 5))
+    return Tested(counts[TEST], others, others if counts[TEST] else fair, round(fair / 5))

@@ -10,6 +10,7 @@ from pathlib import Path
 import httpx
 from PIL import Image
 
+from quorate.use.labelling.next_step import NextStep
 from quorate.use.labelling.opening import Options, open_session
 from quorate.use.labelling.page_state import PageState
 from quorate.use.labelling.routes import make_app
@@ -56,7 +57,9 @@ def served(folder: Path, classes: Sequence[str] = CLASSES, size: int = 5, *, wai
     options = Options(classes=classes, size=size, backbone="tiny")
     with open_session(folder, options, folder.with_name("cache")) as session, page_socket(0) as bound:
         session.batch(None if waits else 0)
-        server = make_server(make_app(PageState(session, ["quorate init images"]), SECRET, TICKET))
+        server = make_server(
+            make_app(PageState(session, NextStep("to train:", ["quorate init images"])), SECRET, TICKET)
+        )
         server.config.timeout_keep_alive = int(HANGS_S)  # or it closes after 5 s, just when httpx may still send
         thread = threading.Thread(target=server.run, args=([bound],))
 

@@ -14,7 +14,7 @@ from quorate.data.reading.field_values import FieldValues
 from quorate.data.reading.fields import MAIN, Column, columns_in
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.tables import TableFile, TableRow, plain
-from quorate.data.selection import ACTIVE, GROUP_COLUMN, RANDOM, SELECTION_COLUMN, TEST, WORDS, what_tests
+from quorate.data.selection import ACTIVE, GROUP_COLUMN, RANDOM, SELECTION_COLUMN, TEST, WORDS, labels_tested
 from quorate.infra.terminal.formatting import counted
 
 MOST_SLIPS = 0.1
@@ -93,7 +93,7 @@ def can_test_note(images: Images) -> Finding:
     count = int(images.may_test.sum())
     text = f"{count:,} of the {counted(len(images), 'labelled image')} can test"
     if count and not images.parts:
-        text += f" ({what_tests(images.selection)})"
+        text += f" ({labels_tested(images.selection)})"
     if count < len(images):
         text += f"; a model chose the other {len(images) - count:,} (column {SELECTION_COLUMN}), so they only train"
     return note(CAN_TEST, text)

@@ -10,5 +10,6 @@ assignments   the batches of all `labellers`
 batches       the random order, and its share of each batch
 learner       chooses the other images; `encoder` supplies its features, `joint_model` helps, and `accuracy` scores
 answers       hands a batch to another tool, and takes its `answer_rows`; `named_pictures` finds their images
+at_site       the classes of a site's federation; `next_step` says what to do with the labels, there or elsewhere
 server        the page in the browser
 """

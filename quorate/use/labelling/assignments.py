@@ -6,7 +6,7 @@ from pathlib import Path
 from quorate.use.labelling.batches import Plan
 from quorate.use.labelling.events import Assignment, Event, Picture
 from quorate.use.labelling.labellers import PAGE, is_held
-from quorate.use.labelling.labels import Labels
+from quorate.use.labelling.labels import Labels, Target
 
 
 class Assignments:
@@ -32,11 +32,11 @@ class Assignments:
                 tuple(dict.fromkeys(image for own in pictures if (image := targets[own].image) is not None))
                 for pictures in (batch.images, batch.turns)
             )
-            self._plans[batch] = Plan(images, turns)
+            self._plans[batch] = Plan(images, turns, batch.test)
         return self._plans[batch]
 
     def unfinished(self) -> list[Assignment]:
-        """Return the batches that wait for answers."""
+        """Return the batches that wait for answers, the newest last."""
         return [claim.batch for claim in self._claims.values() if claim.waiting]
 
     def of_others(self) -> dict[str, Plan]:
@@ -51,7 +51,14 @@ class Assignments:
 
     def is_turn(self, picture: Picture) -> bool:
         """Return whether the random order has put a picture into a batch that waits."""
-        return any(picture in batch.turns for batch in self.unfinished())
+        return any(picture in batch.turns for batch in self.unfinished() if not batch.test)
+
+    def is_for_test(self, target: Target) -> bool:
+        """Return whether the batch that has last asked for an image is one for the test."""
+        for batch in reversed(self.unfinished()):
+            if target.picture in batch.images or target.image in self.plan(batch).images:
+                return bool(batch.test)
+        return False
 
     def keep(self, batch: Assignment, plan: Plan) -> None:
         """Log the labeller's batch. Raises StoreError."""

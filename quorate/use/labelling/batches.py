@@ -2,7 +2,7 @@
 
 The images that test must not depend on the model. So the order never passes over an image because the model has chosen
 it, or its patient: that would leave only the easy ones. An image that has an answer already becomes a random one when
-its turn comes, and is not shown again.
+its turn comes, and is not shown again. A batch for the test takes all its images from that order, by the same rule.
 """
 
 import hashlib
@@ -15,8 +15,8 @@ import numpy.typing as npt
 
 from quorate.data.images import Indices
 
-OPEN, ACTIVE, RANDOM, EARLIER, UNUSABLE = range(5)
-"""The status of an image. A skipped one is ACTIVE or RANDOM too. EARLIER: it had a label before the order was drawn."""
+OPEN, ACTIVE, RANDOM, TEST, EARLIER, UNUSABLE = range(6)
+"""The status of an image. A skipped one has that of an answer. EARLIER: it had a label before the order was drawn."""
 
 ONE_IN = 5
 """One in so many answers is for a random image."""
@@ -30,10 +30,14 @@ Choose = Callable[[Mask, int, list[int]], Sequence[int]]
 
 @dataclass(frozen=True)
 class Plan:
-    """A batch. images: those to ask for, in this order. turns: the next ones of the random order, asked for or not."""
+    """A batch. images: those to ask for, in this order. turns: the next ones of the random order, asked for or not.
+
+    test: how many images were wanted for the test; 0 in any other batch.
+    """
 
     images: tuple[int, ...] = ()
     turns: tuple[int, ...] = ()
+    test: int = 0
 
 
 class RandomOrder:
@@ -53,9 +57,28 @@ class RandomOrder:
         """Return the images whose turn is still to come, in their order."""
         waiting = self._by_patient[np.isin(status[self._by_patient], (OPEN, ACTIVE))]
         groups = self.groups[waiting]
-        turns_had = np.bincount(self.groups[status == RANDOM], minlength=len(status))
+        turns_had = np.bincount(self.groups[np.isin(status, (RANDOM, TEST))], minlength=len(status))
         rounds = turns_had[groups] + np.arange(len(waiting)) - np.searchsorted(groups, groups)
         return waiting[np.argsort(rounds, kind="stable")]
+
+    def of_test_patients(self, status: Statuses) -> Mask:
+        """Return the images that no model may learn from, because their patient has one for the test."""
+        return np.isin(self.groups, self.groups[status == TEST])
+
+    def upcoming_tests(self, status: Statuses) -> Indices:
+        """As `upcoming`, but the test ends at half of the patients, and then takes further images of these."""
+        turns = self.upcoming(status)
+        patients = list(dict.fromkeys(np.concatenate([self.groups[status == TEST], self.groups[turns]]).tolist()))
+        half = (int(self.groups.max()) + 1) // 2
+        return turns[np.isin(self.groups[turns], patients[:half])]
+
+
+def batch_for_test(order: RandomOrder, status: Statuses, count: int) -> Plan:
+    """Return a batch of the next `count` open images of the random order, or of all that the test may take."""
+    turns = order.upcoming_tests(status)
+    asked = np.flatnonzero(status[turns] == OPEN)[:count]
+    end = asked[-1] + 1 if len(asked) else 0
+    return Plan(tuple(turns[asked].tolist()), tuple(turns[:end].tolist()), count)
 
 
 def next_batch(order: RandomOrder, status: Statuses, size: int, choose: Choose, seed: int) -> Plan:

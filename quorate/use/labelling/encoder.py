@@ -28,7 +28,7 @@ from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Model
 from quorate.schemas.objective import DEFAULT_METHODS
-from quorate.use.labelling.batches import ACTIVE, EARLIER, ONE_IN, OPEN, RANDOM, Mask, RandomOrder, Statuses
+from quorate.use.labelling.batches import ACTIVE, EARLIER, ONE_IN, OPEN, RANDOM, TEST, Mask, RandomOrder, Statuses
 
 MOST_OPEN = 200_000
 """So many images without a label are encoded. With SigLIP, their features take 2 GB of memory."""
@@ -63,12 +63,13 @@ def encoding_order(order: RandomOrder, other: RandomOrder, status: Statuses) -> 
     other order, so that the model does not choose among the very images that will test.
     """
     ranks = np.full(len(status), np.inf)
-    never_answered = np.where(np.isin(status, (ACTIVE, RANDOM)), OPEN, status).astype(np.int8)
+    is_answered = np.isin(status, (ACTIVE, RANDOM, TEST))
+    never_answered = np.where(is_answered, OPEN, status).astype(np.int8)
     earlier = np.where(status == EARLIER, OPEN, EARLIER).astype(np.int8)
     for own, among, step in ((other, never_answered, 1), (order, never_answered, ONE_IN), (other, earlier, 1)):
         images = own.upcoming(among)
         ranks[images] = np.minimum(ranks[images], step * np.arange(len(images)))
-    ranks[np.isin(status, (ACTIVE, RANDOM))] = -1
+    ranks[is_answered] = -1
     images = np.argsort(ranks, kind="stable")[: np.isfinite(ranks).sum()]
     is_open: Mask = status[images] == OPEN
     return images[~is_open | (np.cumsum(is_open) <= MOST_OPEN)]

@@ -1,5 +1,6 @@
 """What the log of a table stores. Paths are spelled as in the table, so they start at its folder."""
 
+import operator
 import secrets
 import time
 from typing import Literal, NamedTuple
@@ -38,7 +39,7 @@ class Row(NamedTuple):
 
 
 class Assignment(Frozen):
-    """The batch of a labeller. images, turns: as in a `Plan`. size, model: with which it was chosen.
+    """The batch of a labeller. images, turns, test: as in a `Plan`. size, model: with which it was chosen.
 
     file: where the batch was handed out; None if a page shows it.
     """
@@ -48,6 +49,7 @@ class Assignment(Frozen):
     size: int = 0
     model: str | None = None
     file: str | None = None
+    test: int = Field(default=0, exclude_if=operator.not_)
 
 
 class Event(Frozen):

@@ -148,6 +148,7 @@ class History:
     def _add_batch(self, number: int, event: Event, batch: Assignment) -> None:
         rows = {own: self.rows.get(self.keys.get(own.place, -1)) for own in (*batch.images, *batch.turns)}
         waiting = [own for own, row in rows.items() if not (row and any(row.entry))]
+        self.claims.pop(event.by, None)  # the newest comes last
         self.claims[event.by] = Claim(batch, event.time_s, {own.sha256 for own in waiting})
         if batch.file is not None:
             self.has_answers = True

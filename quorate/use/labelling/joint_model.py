@@ -30,9 +30,10 @@ MOST_ENCODED = 64
 class JointModel:
     """A trained model, and the classes that are being labelled.
 
-    columns: for each of these classes its place among those of the model, or None.
+    name: its run and version. columns: for each of these classes its place among those of the model, or None.
     """
 
+    name: str
     classifier: Classifier
     classes: tuple[str, ...]
     columns: tuple[int | None, ...]
@@ -42,7 +43,12 @@ class JointModel:
         """Open a run, an export or an adapter file. classes: by default those of the model. Raises ConfigError."""
         with open_model(wanted, partial(check_model, classes=classes)) as opened:
             facts = opened.classifier.facts
-            return cls(opened.classifier, tuple(classes or facts.classes), _columns(facts, classes or facts.classes))
+            return cls(
+                opened.name,
+                opened.classifier,
+                tuple(classes or facts.classes),
+                _columns(facts, classes or facts.classes),
+            )
 
     def notes(self, encoder: Features) -> list[str]:
         """Return what limits the model's help, a line each. encoder: what encodes the archive."""

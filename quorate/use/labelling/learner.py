@@ -1,7 +1,7 @@
 """Lets the owner's own model choose among the images that are encoded so far, and scores it."""
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 import numpy as np
@@ -13,6 +13,7 @@ from quorate.data.path_list import PathList
 from quorate.learning.active.archive import NO_LABEL, Archive
 from quorate.learning.active.choice import MOST_SCORED, next_images
 from quorate.pixels import image_files
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import DataError
 from quorate.schemas.scores._scored import Estimate
 from quorate.use.labelling.accuracy import accuracy_so_far
@@ -23,6 +24,7 @@ from quorate.use.labelling.batches import (
     Plan,
     RandomOrder,
     Statuses,
+    batch_for_test,
     next_batch,
     turns_due,
 )
@@ -51,7 +53,7 @@ class Learner:
         self, encoder: Encoder, order: RandomOrder, paths: PathList, joint: JointModel | None, patience: int
     ) -> None:
         self.encoder = encoder
-        self._order = order
+        self.order = order
         self._paths = paths
         self._joint = joint
         self._patience = patience
@@ -68,9 +70,26 @@ class Learner:
         return True
 
     def plan(self, status: Statuses, labels: Mapping[int, int], size: int, seed: int) -> Plan:
-        """Return the next batch. labels: the class of each labelled image."""
-        status = self._without_unreadable(status, size)
-        return next_batch(self._order, status, size, partial(self._choose, status, labels, seed=seed), seed)
+        """Return the next batch. labels: the class of each labelled image.
+
+        The choice knows nothing of the patients of the test, and asks for their images only if no others are left.
+        """
+        is_tested = self.order.of_test_patients(status)
+        if (status[~is_tested] == OPEN).any():
+            status = np.where(is_tested, UNUSABLE, status).astype(np.int8)
+        labels = {image: label for image, label in labels.items() if not is_tested[image]}
+        status = self._without_unreadable(status, lambda own: self.order.upcoming(own)[: turns_due(own, size)].tolist())
+        return next_batch(self.order, status, size, partial(self._choose, status, labels, seed=seed), seed)
+
+    def plan_test(self, status: Statuses, count: int) -> Plan:
+        """Return a batch of so many images for the test. No model has a say. Raises DataError if there are too few."""
+        status = self._without_unreadable(status, lambda own: batch_for_test(self.order, own, count).images)
+        plan = batch_for_test(self.order, status, count)
+        if (found := len(plan.images)) < count:
+            why = "the test takes at most half of the patients, or of the images if they have none"
+            hint = advise("add images, or ask for {}", Flag("test", found)) if found else "add images of other patients"
+            raise DataError(f"there are {found:,} images left for the test, not {count:,}: {why}", hint=hint)
+        return plan
 
     def accuracy(self, labels: Mapping[int, int], may_test: Mask) -> Estimate | None:
         """Return the accuracy on those of the images that are encoded so far."""
@@ -82,14 +101,13 @@ class Learner:
         is_slow = self.encoder.fresh >= self._patience
         return count >= max(fewest_candidates(size), 0 if is_slow else MOST_SCORED)
 
-    def _without_unreadable(self, status: Statuses, size: int) -> Statuses:
+    def _without_unreadable(self, status: Statuses, find_turns: Callable[[Statuses], Sequence[int]]) -> Statuses:
         """The random order passes over a damaged file, whether the encoder has reached it or not."""
         status = status.copy()
         found = [image for image in list(self.encoder.unreadable) if status[image] == OPEN]
         while True:
             status[found] = UNUSABLE
-            turns = self._order.upcoming(status)[: turns_due(status, size)].tolist()
-            found = [image for image in turns if status[image] == OPEN and self._is_damaged(image)]
+            found = [image for image in find_turns(status) if status[image] == OPEN and self._is_damaged(image)]
             if not found:
                 return status
 
@@ -116,7 +134,7 @@ class Learner:
         images = self.encoder.images()
         classes = np.full(len(self._paths), NO_LABEL, np.int64)
         classes[list(labels)] = list(labels.values())
-        groups = np.unique(self._order.groups[images], return_inverse=True)[1].astype(np.int64)
+        groups = np.unique(self.order.groups[images], return_inverse=True)[1].astype(np.int64)
         features = self.encoder.rows(len(images))
         archive = Archive(features, torch.from_numpy(classes[images]), torch.from_numpy(groups), self.encoder.zero_shot)
         return images, archive

@@ -18,9 +18,11 @@ from quorate.discovery.reading import Choices
 from quorate.infra.disk.file_status import is_dir
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.schemas.advice import Flag, advise
-from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.advice import Flag, Wording, advise
+from quorate.schemas.errors import ConfigError, DataError, QuorateError
 from quorate.schemas.validation_errors import shorten
+from quorate.use.labelled.source import model_names
+from quorate.use.labelling.at_site import find_site
 from quorate.use.labelling.batches import RandomOrder
 from quorate.use.labelling.classes import checked_classes, new_names, settled_classes
 from quorate.use.labelling.earlier import earlier_rows
@@ -51,7 +53,8 @@ ENCODED_PER_CALL = 500
 class Options:
     """What the user has named.
 
-    size: of a batch. model: helps to choose. is_brief: the session makes only one batch.
+    size: of a batch. model: helps to choose. forgets_model: that of the last session no longer does.
+    test: ask for so many images for the test, and no others. is_brief: the session makes only one batch.
     labeller: whose batches and answers these are. Without one, a brief session goes by the file of its batch.
     renames: the new names of some classes. has_answers_file: the choices on how to read a table concern only that.
     """
@@ -67,6 +70,8 @@ class Options:
     batch_file: Path | None = None
     renames: Mapping[str, str] = field(default_factory=dict)
     has_answers_file: bool = False
+    test: int = 0
+    forgets_model: bool = False
 
 
 @contextmanager
@@ -135,6 +140,8 @@ class _Opening:
         self._options = options
         self._file = file
         self._cache = cache
+        self._site = find_site(file)
+        self._on_model: list[Finding] = []
         self._last, stored = read_record(file)
         self._unlogged = read_unlogged(file, stored)
         self._record = _with_options(self._last, options)
@@ -158,7 +165,7 @@ class _Opening:
         encoders = self._encoders(classes, joint)
         record = self._record.model_copy(update={"classes": classes})
         entries = self._labels.entries()
-        findings = [*self._findings(entries), *self._renamed(names)]
+        findings = [*self._findings(entries), *self._renamed(names), *self._on_model]
         findings += [Finding("model", text) for text in joint.notes(encoders[1])] if joint else []
         self._begin(record, names, stack)
         order = RandomOrder(self._listing.names, self._patients.keys)
@@ -167,8 +174,9 @@ class _Opening:
         encoder = Encoder(*encoders, classes, self._paths, wanted)
         learner = Learner(encoder, order, self._paths, joint, ENCODED_PER_CALL if self._options.is_brief else 1)
         return Session(
-            self._labels, self._view, record, learner, labeller=labeller, new_rows=self._new_rows, findings=findings
-        )
+            self._labels, self._view, record, learner, labeller=labeller, new_rows=self._new_rows, findings=findings,
+            test=self._options.test, site=self._site,
+        )  # fmt: skip
 
     def _begin(self, record: Record, names: dict[str, str], stack: ExitStack) -> None:
         with self._labels.updating():
@@ -224,14 +232,39 @@ class _Opening:
 
     def _classes(self, names: Mapping[str, str]) -> tuple[tuple[str, ...], JointModel | None]:
         """The classes, and the model that helps. That also gives the classes if nothing else does."""
-        named, wanted = self._options.classes, self._options.model
+        named = self._options.classes
         labels = {names.get(label, label) for label in self._given_labels()}
         usual = list(dict.fromkeys(names.get(name, name) for name in self._last.classes))
-        if wanted and not (named or usual or labels):
-            joint = JointModel.open(wanted)
+        if self._site and (self._site.is_for_site or not usual):
+            usual += self._lacking_of(self._site.classes, {*usual, *names, *self._labels.history.former_names()})
+        if self._options.model and not (named or usual or labels) and (joint := self._joint(())):
             return checked_classes(joint.classes), joint
         classes = settled_classes(named, usual, labels, self._source)
-        return classes, JointModel.open(wanted, classes) if wanted else None
+        return classes, self._joint(classes)
+
+    @staticmethod
+    def _lacking_of(classes: Sequence[str], known: set[str]) -> list[str]:
+        present = set(model_names(known, classes).values())
+        return [name for name in classes if name not in present]
+
+    def _joint(self, classes: Sequence[str]) -> JointModel | None:
+        """The model that helps. One that is only remembered may be gone, which must not stop the work."""
+        if not (name := self._record.model):
+            if self._site and self._site.run and not self._options.test:
+                offer = advise("to let the joint model help, add {}", Flag("model", self._site.run))
+                self._on_model.append(note("model", advise("only your own labels choose; {}", offer)))
+            return None
+        try:
+            joint = JointModel.open(self._options.model or Wanted(name), classes)
+        except QuorateError as e:
+            if self._options.model:
+                raise
+            cure = advise("name another one, or add {}", Wording(Flag("no-model"), "model=False"))
+            self._on_model.append(Finding("model", f"{name} no longer helps to choose: {e.message}", cure))
+            return None
+        if not self._options.test:
+            self._on_model.append(note("model", f"{joint.name} helps to choose"))
+        return joint
 
     def _encoders(self, classes: Sequence[str], joint: JointModel | None) -> tuple[Features, Features]:
         """The backbone, and the same with the statistics of inner blocks if the run or the model uses them."""
@@ -295,6 +328,6 @@ def _with_options(last: Record, options: Options) -> Record:
         "keep": tuple(dict.fromkeys(own for own in (*last.keep, *choices.keep) if own not in choices.drop)),
         "drop": tuple(dict.fromkeys(own for own in (*last.drop, *choices.drop) if own not in choices.keep)),
         "size": options.size or last.size or SIZE,
-        "model": options.model.run if options.model else last.model,
+        "model": options.model.run if options.model else None if options.forgets_model else last.model,
     }
     return last.model_copy(update=named)

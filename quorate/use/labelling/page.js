@@ -218,6 +218,8 @@ function setText(id, text) {
   byId(id).hidden = !text;
 }
 
+const sentence = (text) => text && `${text[0].toUpperCase()}${text.slice(1)}${text.endsWith(":") ? "" : "."}`;
+
 function draw() {
   drawSaving();
   if (!state) return;
@@ -274,7 +276,8 @@ function messageFor(picture) {
   if (picture) return ["", ""];
   if (current !== null) return ["Loading the image…", ""];
   if (isBlocked()) return ["Waiting for the server…", ""];
-  if (state.isDone && !link.unsaved.length) return ["No image is left to label.", "Press Ctrl-C in the terminal, and train."];
+  const done = state.isTest ? "All images for the test have an answer." : "No image is left to label.";
+  if (state.isDone && !link.unsaved.length) return [done, "Press Ctrl-C in the terminal."];
   if (state.problem) return ["The next images could not be chosen.", state.problem];
   if (state.batch.length || !state.isEncoding) return ["Choosing the next images…", ""];
   return ["Encoding images…", `The batch comes when ${number(state.needed)} without a label are encoded.`];
@@ -357,7 +360,7 @@ function drawProgress() {
   const { accuracy, images, encoded, labelled } = state;
   const basis = `Tested after each batch, on ${counted(state.random, "random image")} and any earlier labels.`;
   const doubt = state.skippedRandom ? " The accuracy leaves them out, so it may be too high." : "";
-  setText("title", `Label ${state.folder}`);
+  setText("title", `Label ${state.folder}${state.isTest ? " for the test" : ""}`);
   setText("accuracy", accuracy ? `${percent(accuracy.value)} %` : "");
   setText("interval", accuracy ? `(95 % interval: ${percent(accuracy.low)} to ${percent(accuracy.high)} %)` : "");
   setText("tested", accuracy ? basis : state.isScoring && labelled ? "It is being computed…" : "It needs more labels.");
@@ -368,6 +371,8 @@ function drawProgress() {
   byId("encoding").hidden = !state.isEncoding;
   setText("problem", state.warnings.join("\n"));
   setText("table", state.table);
+  setText("testing", sentence(state.testing));
+  setText("advice", sentence(state.advice));
   setText("commands", state.commands.join("\n"));
   if (state.isDone) byId("next").open = true;
 }

@@ -6,13 +6,13 @@ a random image from a chosen one.
 
 import os
 import threading
-from collections.abc import Sequence
 from typing import Any
 
 from quorate.infra.terminal.formatting import one_line, path_text, plain
 from quorate.infra.terminal.host_commands import spelled
 from quorate.schemas.errors import DataError, QuorateError
 from quorate.use.labelling.learner import fewest_candidates
+from quorate.use.labelling.next_step import NextStep
 from quorate.use.labelling.pictures import Picture, picture_of
 from quorate.use.labelling.session import Session
 
@@ -24,12 +24,13 @@ Document = dict[str, Any]
 class PageState:
     """Each change names its image and what the page knew, so a stale tab or a repeated request does no harm.
 
-    commands: to run after labelling. The methods may block, and all threads may call them.
+    step: what to do after labelling. The methods may block, and all threads may call them.
     """
 
-    def __init__(self, session: Session, commands: Sequence[str]) -> None:
+    def __init__(self, session: Session, step: NextStep) -> None:
         self.session = session
-        self._commands = [plain(spelled(command)) for command in commands]
+        self._advice = plain(spelled(step.text))
+        self._commands = [plain(spelled(command)) for command in step.commands]
         self._lock = threading.Lock()
         self._images: tuple[int, ...] = ()
         self._offered: set[int] = set()
@@ -92,7 +93,10 @@ class PageState:
         state = {
             "folder": path_text(session.folder.name),
             "table": path_text(session.table),
+            "advice": self._advice,
             "commands": self._commands,
+            "isTest": bool(session.test),
+            "testing": _text(progress.testing),
             "classes": [plain(name) for name in session.classes],
             "batch": [self._image(image) for image in self._images],
             "isDone": self._is_done,

@@ -19,7 +19,7 @@ LARGEST = 2**26
 
 
 class Record(Frozen):
-    """size: of a batch. model: with which the last batch was chosen."""
+    """size: of a batch. model: the run or export that helps to choose."""
 
     model_config = ConfigDict(extra="ignore")
 

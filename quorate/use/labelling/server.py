@@ -13,6 +13,7 @@ from quorate.use.labelling.own_browser import has_browser, open_browser
 from quorate.use.serving.server import bound_socket, listen, make_server, url_of
 
 if TYPE_CHECKING:
+    from quorate.use.labelling.next_step import NextStep
     from quorate.use.labelling.session import Session
 
 USUAL_PORT = 8765
@@ -38,14 +39,14 @@ def _listening(stack: ExitStack, ports: Sequence[int]) -> socket.socket:
     raise ConfigError(message, hint="choose another " + Flag("port") + ", or leave it out")
 
 
-def serve_page(session: "Session", bound: socket.socket, next_commands: Sequence[str], opens_browser: bool) -> None:
-    """Print the page's address, and serve it until Ctrl-C. next_commands: the page names them for the training."""
+def serve_page(session: "Session", bound: socket.socket, step: "NextStep", opens_browser: bool) -> None:
+    """Print the page's address, and serve it until Ctrl-C. step: the page names it for afterwards."""
     from quorate.use.labelling.page_state import PageState  # noqa: PLC0415  these load torch
     from quorate.use.labelling.routes import make_app  # noqa: PLC0415
 
     secret = secrets.token_hex(16)
     ticket = secrets.token_hex(16) if opens_browser and has_browser() else ""
-    server = make_server(make_app(PageState(session, next_commands), secret, ticket))
+    server = make_server(make_app(PageState(session, step), secret, ticket))
     port = bound.getsockname()[1]
     with suppress(KeyboardInterrupt):
         echo(f"label at {url_of(bound)}/{secret}/")

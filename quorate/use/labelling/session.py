@@ -21,7 +21,8 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.scores._scored import Estimate
 from quorate.use.labelled.source import model_names
 from quorate.use.labelling.assignments import Assignments
-from quorate.use.labelling.batches import ACTIVE, EARLIER, OPEN, RANDOM, UNUSABLE, Plan, Statuses
+from quorate.use.labelling.at_site import AtSite
+from quorate.use.labelling.batches import ACTIVE, EARLIER, ONE_IN, OPEN, RANDOM, TEST, UNUSABLE, Plan, Statuses
 from quorate.use.labelling.events import Assignment, Entry, Event, Picture, Row
 from quorate.use.labelling.history import Step
 from quorate.use.labelling.labels import Labels, Target
@@ -30,7 +31,8 @@ from quorate.use.labelling.new_rows import NewRows
 from quorate.use.labelling.record import Record
 from quorate.use.labelling.table_view import TableView
 
-_STATUSES = {selection.RANDOM: RANDOM, selection.ACTIVE: ACTIVE, "": EARLIER}
+_STATUSES = {selection.RANDOM: RANDOM, selection.TEST: TEST, selection.ACTIVE: ACTIVE, "": EARLIER}
+_DRAWN = (selection.RANDOM, selection.TEST)
 
 
 @dataclass(frozen=True)
@@ -50,8 +52,8 @@ class Batch:
 class Progress:
     """How far the work is. counts: the labels of each class, earlier ones too. last: what `undo` would take back.
 
-    random: the labels of random images. It changes only between batches, like `random_skipped` and `accuracy`, so that
-    it does not show which image was random.
+    random: the labels of random images. It changes only between batches, like `random_skipped`, `accuracy` and
+    `testing`, so that it does not show which image was random. testing: how many labels a run will test on, in words.
     """
 
     images: int
@@ -62,6 +64,7 @@ class Progress:
     counts: Mapping[str, int]
     random: int
     random_skipped: int
+    testing: str
     accuracy: Estimate | None
     is_scoring: bool
     last: int | None
@@ -78,11 +81,12 @@ class Session:
 
     record: has the classes and the size of a batch. unusable: images that cannot get a row.
     findings: what the user should know at the start. columns: those of the table that the user has named, by role.
+    test: the sitting is one batch of so many images for the test. site: if it takes place in the folder of one.
     """
 
     def __init__(
         self, labels: Labels, view: TableView, record: Record, learner: Learner,
-        *, labeller: str, new_rows: NewRows, findings: Sequence[Finding],
+        *, labeller: str, new_rows: NewRows, findings: Sequence[Finding], test: int, site: AtSite | None,
     ) -> None:  # fmt: skip
         self.labels = labels
         self.listing = labels.listing
@@ -92,6 +96,8 @@ class Session:
         self.size = record.size
         self.findings = findings
         self.record = record
+        self.test = test
+        self.site = site
         self.unusable = new_rows.unusable
         self.columns = view.table.named(record.columns)
         self._view = view
@@ -103,18 +109,20 @@ class Session:
         self._lost: set[int] = set()
         self._held: dict[str, int] = {}
         self._undone = 0
+        self._drawn: tuple[int, ...] = ()
+        self._has_split = bool(view.values("split"))
         self._lock = threading.RLock()
         self._choosing = threading.Lock()
         self._scorer = ThreadPoolExecutor(1)
         self._scoring: Future[None] | None = None
         self._scored: Plan | None = None
         self._accuracy: Estimate | None = None
-        self._random = _random_counts(labels.entries())
+        self._counted = labels.entries()
         self._is_logged = False
         with labels.updating():
             last = self._assignments.last()
             self._plan = self._assignments.plan(last)
-        self._is_outdated = (last.size, last.model) != (record.size, record.model)
+        self._is_outdated = last.test != test or (not test and (last.size, last.model) != (record.size, record.model))
 
     @property
     def backbone(self) -> Backbone:
@@ -208,7 +216,7 @@ class Session:
         """
         with self.labels.updating():
             plans = [self._plan, *map(self._assignments.plan, self._assignments.unfinished())]
-            turns = {image for plan in plans for image in plan.turns}
+            turns = {image for plan in plans if not plan.test for image in plan.turns}
             entries = {own: Entry(label or "", self._selection(own, turns)) for own, label in answers.items()}
             entries |= self._promoted(entries, plans)
             new_keys = count(self.labels.history.next_key)
@@ -236,6 +244,7 @@ class Session:
         step = self._last_step()
         skipped = counts.pop("", 0)
         names = model_names(counts, self.classes)
+        have_labels = [bool(entry.label) for entry in self._counted.values() if entry.selection in _DRAWN]
         return Progress(
             images=len(self.listing.names),
             encoded=encoder.done,
@@ -243,12 +252,40 @@ class Session:
             labelled=counts.total(),
             skipped=skipped,
             counts={name: sum(n for own, n in counts.items() if names.get(own) == name) for name in self.classes},
-            random=self._random[0],
-            random_skipped=self._random[1],
+            random=have_labels.count(True),
+            random_skipped=have_labels.count(False),
+            testing=self._testing([entry.selection for entry in self._counted.values() if entry.label]),
             accuracy=self._accuracy,
             is_scoring=is_scoring,
             last=self.labels.images.get(step.keys[0]) if step else None,
             warnings=(*self._view.warnings, *self._warnings(sorted(counts.keys() - names.keys()))),
+        )
+
+    def forecast(self) -> str:
+        """Return how many labels will test once the batch for the test is answered, or else how many of new ones."""
+        if not self.test:
+            new = [selection.RANDOM] * (100 // ONE_IN) + [selection.ACTIVE] * (100 - 100 // ONE_IN)
+            has_test = any(entry.selection == selection.TEST for entry in self.labels.entries().values())
+            return "" if has_test else self._testing(new, "new label")
+        words = {image: entry.selection for image, entry in self.labels.entries().items() if entry.label}
+        drawn = {image: selection.TEST for image in self._plan.turns if image in words or image in self._plan.images}
+        return self._testing(list((words | drawn).values()))
+
+    def cost_of_test(self) -> list[str]:
+        """Return a line if the answers to the batch will take labels that exist out of training."""
+        if not self._plan.test:
+            return []
+        entries = self.labels.entries()
+        status = statuses(len(self.listing.names), entries, ())
+        status[list(self._plan.images)] = OPEN
+        before = self._learner.order.of_test_patients(status)
+        status[list(self._plan.turns)] = TEST
+        is_new = self._learner.order.of_test_patients(status) & ~before
+        is_new[list(self._plan.images)] = False
+        lost = sum(bool(entry.label and is_new[image]) for image, entry in entries.items())
+        why = "a test without them would be too easy"
+        return (
+            [f"the draw includes {counted(lost, 'labelled image')}, which will no longer train: {why}"] if lost else []
         )
 
     def wait_for_accuracy(self) -> None:
@@ -259,7 +296,15 @@ class Session:
         """End the threads."""
         self._learner.encoder.stop()
         self._scorer.shutdown(cancel_futures=True)
-        self._random = _random_counts(self.labels.entries())
+        self._counted = self.labels.entries()
+
+    def _testing(self, selections: Sequence[str], noun: str = "label") -> str:
+        if self._has_split:
+            drawn = selections.count(selection.TEST)
+            return advise(
+                "the given split decides the test, and {} has added {}", Flag("test"), counted(drawn, "label")
+            )
+        return f"of {counted(len(selections), noun)}, {selection.labels_tested(selections)}" if selections else ""
 
     def _open_batch(self, timeout_s: float | None, file: str | None = None) -> Batch | None:
         with self._choosing:
@@ -299,8 +344,12 @@ class Session:
         held = {name: sum(image not in entries for image in plan.images) for name, plan in others.items()}
         for plan in others.values():
             status[[image for image in plan.images if image not in entries]] = ACTIVE
-        status[[image for plan in others.values() for image in plan.turns]] = RANDOM
+        for plan in others.values():
+            status[list(plan.turns)] = TEST if plan.test else RANDOM
         self._held = {} if (status == OPEN).any() else held
+        if self.test:
+            is_answered = not entries.keys().isdisjoint(self._drawn)
+            return Plan() if is_answered else self._learner.plan_test(status, self.test)
         if not (status == OPEN).any():
             return Plan()
         self._learner.encoder.start()
@@ -311,7 +360,7 @@ class Session:
     def _begin_scoring(self) -> Future[None]:
         """Bring the figures of the random images up to date. The accuracy follows from another thread."""
         entries = self.labels.entries()
-        self._random = _random_counts(entries)
+        self._counted = entries
         self._learner.encoder.start()
         if self._scoring:
             self._scoring.cancel()
@@ -325,9 +374,12 @@ class Session:
             self._pictures |= {image: self.labels.picture(image) for image in unseen}
             self._lost |= {image for image in unseen if not self._pictures[image].sha256}
             images, turns = (tuple(map(self._picture, own)) for own in (plan.images, plan.turns))
-            batch = Assignment(images=images, turns=turns, size=self.size, model=self.record.model, file=file)
+            batch = Assignment(
+                images=images, turns=turns, size=self.size, model=self.record.model, file=file, test=plan.test
+            )
             self._assignments.keep(batch, plan)
         self._plan = plan
+        self._drawn = plan.images if plan.test else self._drawn
         self._is_logged = True
         self._is_outdated = False
 
@@ -348,6 +400,8 @@ class Session:
         """An image that has an answer keeps its selection."""
         if any(entry := self.labels.entry_of(target)):
             return entry.selection
+        if self._assignments.is_for_test(target):
+            return selection.TEST
         is_turn = target.image in turns or self._assignments.is_turn(target.picture)
         return selection.RANDOM if is_turn else selection.ACTIVE
 
@@ -358,11 +412,11 @@ class Session:
         for plan in plans:
             for image in plan.turns:
                 entry = new[targets[image]] if image in targets else self.entry(image)
-                if not any(entry):
+                if not any(entry) or (plan.test and entry.selection == selection.RANDOM):  # another batch has gone on
                     break
                 if entry.selection == selection.ACTIVE:
                     target = targets.get(image) or Target(self._picture(image), image)
-                    promoted[target] = Entry(entry.label, selection.RANDOM)
+                    promoted[target] = Entry(entry.label, selection.TEST if plan.test else selection.RANDOM)
         return promoted
 
     def _last_step(self) -> Step | None:
@@ -379,7 +433,7 @@ class Session:
         """Return to the batch of an answer, without the images that others hold, and take the answer back."""
         plan = self._assignments.plan(step.batch)
         free = [own for own in plan.images if not self._assignments.is_taken(Plan((own,)))]
-        plan = Plan(tuple(dict.fromkeys([*free, image])), plan.turns)
+        plan = Plan(tuple(dict.fromkeys([*free, image])), plan.turns, plan.test)
         self._keep(plan)
         self._scored = plan
         rows = self.labels.history.before(step)
@@ -393,9 +447,9 @@ class Session:
 
     def _score(self, entries: Mapping[int, Entry]) -> None:
         status = statuses(len(self.listing.names), entries, self.unusable)
-        may_test = np.isin(status, (RANDOM, EARLIER))
+        may_test = np.isin(status, (RANDOM, TEST, EARLIER))
         training = [image for image, cell in self._view.values("split").items() if part_named(cell) == "train"]
-        may_test[training] &= status[training] == RANDOM
+        may_test[training] &= status[training] != EARLIER
         self._learner.is_ready(status, self.size, None)
         self._accuracy = self._learner.accuracy(self._classes_of(entries), may_test)
 
@@ -423,9 +477,3 @@ def statuses(count: int, entries: Mapping[int, Entry], unusable: Sequence[int]) 
     status[list(unusable)] = UNUSABLE
     status[list(entries)] = [_STATUSES[entry.selection] for entry in entries.values()]
     return status
-
-
-def _random_counts(entries: Mapping[int, Entry]) -> tuple[int, int]:
-    """The random images with a label, and those that were skipped."""
-    have_labels = [bool(entry.label) for entry in entries.values() if entry.selection == selection.RANDOM]
-    return have_labels.count(True), have_labels.count(False)
