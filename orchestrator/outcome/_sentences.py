@@ -79,7 +79,7 @@ def _worse_than_untrained(report: Report) -> Iterator[str]:
     found = report.headline
     if found.is_noisy or found.unstated == "near_copies":  # other sentences speak of these
         return
-    before, after = (found.zero_shot, found.value) if found.score else report.accuracy.change()
+    before, after = (found.zero_shot, found.value) if found.zero_shot is not None else report.accuracy.change()
     units = found.units or sum(c.images for c in report.classes)
     if before is None or after is None or before - after <= max(_NOTABLE, _chance(report, before, after, units)):
         return

@@ -10,7 +10,8 @@ import pytest
 
 import quorate
 from quorate.reports.attachments import attached_to
-from tests.support.site_federation import TOY, command
+from quorate.schemas.errors import ConfigError
+from tests.support.site_federation import command
 from tests.support.toys import paint
 
 pytestmark = pytest.mark.slow
@@ -29,7 +30,7 @@ def trained(tmp_path_factory):
             file.rename(target)
     data = {"name": "folder", "params": {"root": "images", "layout": ["{owner}/{class}/*"]}}
     rounds = {"versions": 1, "in_flight": 3, "quorum": 3, "floor": 2}
-    asked = {"name": "r", "data": data, "model": {"backbone": {"name": TOY}}, "method": "logistic", "rounds": rounds}
+    asked = {"name": "r", "data": data, "model": {"backbone": {"name": "tiny"}}, "method": "logistic", "rounds": rounds}
     (root / "r.yaml").write_text(json.dumps(asked))
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(root)
@@ -43,7 +44,7 @@ def in_a_copy(trained, tmp_path, monkeypatch):
 
 
 def evaluated(*words):
-    done = command("evaluate", *words, "--plugin", TOY)
+    done = command("evaluate", *words)
     assert done.exit_code == 0, done.output
     return done
 
@@ -64,7 +65,7 @@ def test_an_attached_result_is_stored_whole_and_leads_text_page_notebook_and_car
     evaluated("r", "later", "--attach")
     (stored,) = attached_to(RUN)
     assert stored.evaluation.model_dump(mode="json") == printed
-    result = quorate.load("r", plugins=[TOY])
+    result = quorate.load("r")
     page, card = result.report().read_text(), (result.export("out") / "README.md").read_text()
     for text in (reported(), reported("-v"), page, result._repr_html_(), card):
         assert leads(text) and text.index(str(stored.evaluation.headline)) < text.index(own)
@@ -72,7 +73,7 @@ def test_an_attached_result_is_stored_whole_and_leads_text_page_notebook_and_car
 
 
 def test_python_attaches_too():
-    quorate.evaluate(quorate.load("r", plugins=[TOY]), "later", attach=True)
+    quorate.evaluate(quorate.load("r"), "later", attach=True)
     assert leads(reported())
 
 
@@ -104,10 +105,11 @@ def test_a_result_does_not_lead_for_another_model():
     assert not leads(reported()) and "another model" in reported("-v")
 
 
-def test_an_export_takes_no_attachment():
-    quorate.load("r", plugins=[TOY]).export("out")
-    done = command("evaluate", "out", "later", "--attach", "--plugin", TOY)
-    assert done.exit_code == 2 and "runs/" in done.stderr and not attached_to(RUN)
+def test_a_model_outside_its_run_takes_no_attachment():
+    shutil.copy(RUN / "adapter.safetensors", "copy.safetensors")
+    with pytest.raises(ConfigError, match="not from a run's folder"):
+        quorate.evaluate("copy.safetensors", "later", attach=True)
+    assert not attached_to(RUN)
 
 
 @pytest.mark.parametrize("content", ["", '{"model": ', "[]"])
@@ -115,8 +117,8 @@ def test_a_damaged_attachment_is_named(content):
     evaluated("r", "later", "--attach")
     (file,) = (RUN / "evaluations").iterdir()
     file.write_text(content)
-    done = command("report", "r")
-    assert done.exit_code == 2 and file.name in done.stderr
+    error = command("report", "r").exception
+    assert isinstance(error, ConfigError) and file.name in str(error)
 
 
 def test_evaluate_never_advises_to_train_on_the_images_that_it_has_scored():

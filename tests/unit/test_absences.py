@@ -82,8 +82,9 @@ def test_a_late_site_without_a_zero_shot_score_invents_no_gain() -> None:
     counted = [
         e.model_copy(update={"facts": e.facts | {"examples": 10}}) if e.event == "evaluated" else e for e in events
     ]
+    # 8, 8 and 1 of 10 are right.
     answer = next(short_report.result(report(counted)))
-    assert "53.3 % on 30 test images" in answer and "without training" not in answer
+    assert "56.7 % on 30 test images" in answer and "without training" not in answer
 
 
 def test_the_owners_of_a_site_share_a_sentence_on_the_versions_of_their_variant() -> None:

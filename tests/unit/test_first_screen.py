@@ -77,7 +77,7 @@ def test_it_names_the_task_the_method_the_earlier_run_and_the_owners():
 
 def test_it_says_how_many_images_a_model_chose():
     said = answers(journal(MASKS, split=SPLIT | {"chosen": 48, "drawn": 12}))["Images:"]
-    assert "A model chose 192 of the 240" in said and "48" in said
+    assert "A model chose 192" in said and "48 were drawn" in said
 
 
 def test_sites_that_keep_their_counts_get_none():

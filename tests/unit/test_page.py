@@ -218,7 +218,7 @@ def test_a_run_that_has_only_begun_has_a_page_too(count: int) -> None:
     found = told(EVENTS[:count], status="unfinished")
     read = Read(page.render(found))
     assert any(text.startswith("Result: run r has not finished: it is at version") for text in read.text)
-    assert [a["id"] for tag, a in read.tags if tag == "details"] == FOLDED
+    assert [a["id"] for tag, a in read.tags if tag == "details" and "id" in a] == FOLDED
 
 
 def test_a_failed_run_says_why_above_everything(usual_page: str) -> None:

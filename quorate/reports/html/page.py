@@ -46,6 +46,8 @@ def render(data: PageData, pictures: Sequence[Picture] = (), attached: Sequence[
     else:
         document = run_document.so_far(data.timeline, data.events, room, data.evaluated or 0)
     plots = {name: Markup(svg) for name, svg in charts(data).items()}  # safe: matplotlib escapes names
+    if report and report.headline.unstated == "near_copies":
+        plots = {name: svg for name, svg in plots.items() if name not in ("accuracy", "accuracy_of_owners")}
     return template("run.html").render(
         document=document,
         data=data,
