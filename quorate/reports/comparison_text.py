@@ -8,6 +8,7 @@ from quorate.infra.terminal.formatting import percent, print_lines, size, table
 from quorate.orchestrator.outcome.absences import footnote
 from quorate.reports.document import Rows
 from quorate.schemas.from_events.comparison import ComparedRun, Comparison, Estimate, SeedGroup, Test
+from quorate.schemas.from_events.evaluations import mean
 from quorate.schemas.scores.headline import NAMES, bounds
 
 IMAGES: dict[Test, str] = {"headline": "the owners' test images", "central_test": "the central test set"}
@@ -86,13 +87,13 @@ def owner_rows(result: Comparison, measure: str) -> Rows:
     has_held_out = any(run.held_out not in (None, run.central_test and run.central_test.value) for run in result.runs)
     figures = [figure for figure in TITLES if figure != "held_out" or has_held_out]
     names = result.names
-    rows = [_cells(_marked(result, group), group.estimates, figures) for group in result.groups]
+    rows = [(_marked(result, g), _zero_shot(result, g), *_cells(g.estimates, figures)) for g in result.groups]
     paired = (found for found in result.differences if not found.estimates.keys().isdisjoint(figures))
-    rows += [_cells(f"{names[d.group]} - {names[d.minus]}", d.estimates, figures, "+") for d in paired]
+    rows += [(f"{names[d.group]} - {names[d.minus]}", "–", *_cells(d.estimates, figures, "+")) for d in paired]
     title = f"{measure} by owner in %; gain: of the mean over zero-shot"
     if any(found.seeds >= FEWEST for group in result.groups for found in group.estimates.values()):
         title += "; ± half of the 95 % interval over seeds"
-    return Rows(title, ("method", *(TITLES[figure] for figure in figures)), rows)
+    return Rows(title, ("method", "zero-shot", *(TITLES[figure] for figure in figures)), rows)
 
 
 def run_rows(result: Comparison) -> Rows:
@@ -136,8 +137,13 @@ def _with_span(found: Estimate | None, sign: str = "") -> str:
     return "–" if found is None else f"{100 * found.mean:{sign}.1f} ({_span(found, sign)})"
 
 
-def _cells(name: str, estimates: Mapping[str, Estimate], figures: Sequence[str], sign: str = "") -> Sequence[str]:
-    return [name, *(_with_margin(estimates.get(figure), "+" if figure == "gain" else sign) for figure in figures)]
+def _zero_shot(result: Comparison, group: SeedGroup) -> str:
+    known = {run.seed: run.zero_shot for run in result.runs if run.group == group.group and run.zero_shot is not None}
+    return percent(mean(known.values()), unit="")
+
+
+def _cells(estimates: Mapping[str, Estimate], figures: Sequence[str], sign: str = "") -> list[str]:
+    return [_with_margin(estimates.get(figure), "+" if figure == "gain" else sign) for figure in figures]
 
 
 def _with_margin(estimate: Estimate | None, sign: str) -> str:

@@ -178,7 +178,8 @@ def test_two_seeds_are_compared_and_shown() -> None:
         ("mine", "a", results[0].accuracy), ("mine-2", "a", results[1].accuracy),
     ]  # fmt: skip
     assert [(row["method"], row["seeds"]) for row in compared.groups] == [("fedclip", 2)]
-    assert "mine-2" in str(compared) and "Means over seeds" in compared._repr_html_()
+    assert "mine-2" in str(compared) and f"{100 * compared.groups[0]['headline']:.1f} (" in compared._repr_html_()
+    assert [row["headline"] for row in compared.runs] == [result.details.headline.value for result in results]
     with pytest.raises(ConfigError, match="there is nothing to compare"):
         quorate.compare([])
     assert compared.notes == ["each seed draws other test images from the same data"]

@@ -105,8 +105,8 @@ def test_the_images_of_sites_are_not_shown(tmp_path):
 def test_several_runs_share_a_page_on_which_their_settings_stay_text(plain, images, tmp_path):
     other = quorate.run(small(images), name="other", method="fedavg", model={"prompts": [HOSTILE + " {}"]})
     page = quorate.compare([plain, other]).report(tmp_path / "a.html").read_text()
-    assert page.count("<svg") == 4 and HOSTILE not in page and "&lt;b onclick" in page
-    for name, result in (("a: fedclip", plain), ("b: fedavg", other)):
+    assert page.count("<svg") == 5 and HOSTILE not in page and "&lt;b onclick" in page
+    for name, result in (("fedclip", plain), ("fedavg", other)):
         assert f"{name}  {100 * result.accuracy:.1f} %" in page
     command("compare", "plain", "other", "--html", tmp_path / "b.html")
     assert (tmp_path / "b.html").read_text() == page

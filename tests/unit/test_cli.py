@@ -439,8 +439,9 @@ def test_seeds_run_once_each_and_end_in_a_table_with_intervals(quorate: Quorate,
     begun = [line.split()[1] for line in again.err.splitlines() if line.startswith("run ")]
     assert begun == ["toy-s1:"], "those that are done are not done again"
     assert {p: p.stat().st_mtime_ns for p in kept} == kept
-    (line,) = [line.split() for line in again.out.splitlines() if line.startswith("a ")]
-    assert line[1] == "3" and line.count("±") == 4  # mean, gain, worst and held out
+    headline, of_owners = [line.split() for line in again.out.splitlines() if line.startswith("fedclip ")]
+    assert headline[1] == "3" and "to" in headline
+    assert of_owners.count("±") == 4  # mean, gain, worst and held out
     beside = quorate("compare", "toy-s0", "toy-s1", "toy-s2")
     assert (beside.code, beside.out) == (0, again.out)
 

@@ -139,6 +139,12 @@ def test_other_images_are_another_group_and_other_test_images_are_named(
         assert [group.differs for group in found.groups] == [{"images": "as in x"}, {"images": "as in y"}]
 
 
+def test_another_split_in_a_simulation_names_the_command_that_holds_it_equal() -> None:
+    pool = {"sites": None, "data": {"params": {"root": "nowhere"}}}
+    found = compare({"x": on_images(0, "abc", "de", **pool), "y": on_images(0, "abd", "ce", **pool)})
+    assert "quorate compare EXPERIMENT --method" in found.notes[1]
+
+
 def test_the_seeds_of_a_partition_that_leaves_images_out_stay_one_group() -> None:
     pool = {"sites": None, "data": {"name": "shapes", "partition": {"name": "long_tailed", "params": {"clients": 2}}}}
     runs = {f"r{i}": on_images(i, train, "de", has_digests=False, **pool) for i, train in enumerate(("ab", "abc"))}
@@ -237,23 +243,22 @@ def test_eighty_columns_are_enough_for_the_longest_name() -> None:
     lines = shown(found)
     assert max(map(len, lines)) <= 80
     assert lines[lines.index(long) + 1].endswith("300 B 1.0 kB 5.0")  # the whole name, above its figures
-    assert "b: fedclip, fp16, 1 of 2" in lines
-    assert any(line.startswith("b - a") and "+2.5 " in line for line in lines)  # 0.1 and -0.05
-    assert not any("±" in line for line in lines[-5:]), "two seeds say too little for an interval"
-    assert "an interval needs at least 3 seeds" in lines
+    assert "fedclip codec=fp16: fedclip, fp16, 1 of 2" in lines
+    assert any(line.startswith("fedclip codec=fp16 - ") and "+2.5 " in line for line in lines)  # 0.1 and -0.05
+    assert not any("±" in line for line in lines), "two seeds say too little for an interval"
 
 
 def test_the_gain_over_zero_shot_is_shown_with_its_interval() -> None:
     found = compare({f"r{seed}": journal(seed, ann, before=0.4) for seed, ann in enumerate((0.5, 0.7, 0.9))})
     assert [round(run.gain or 0, 3) for run in found.runs] == [0.1, 0.2, 0.3]  # (ann + 0.5) / 2 - 0.4
     assert found.groups[0].estimates["gain"].mean == pytest.approx(0.2)
-    assert "   zero-shot 40.0 %" in shown(found)
+    assert any(line.split()[:3] == ["fedclip", "40.0", "60.0"] for line in shown(found))
     assert any("+20.0 ± 24.8" in line for line in shown(found))  # t = 4.303, s = 0.1, n = 3
 
 
-def test_without_a_second_seed_there_is_no_table_over_seeds() -> None:
-    assert not any("over seeds" in line for line in shown(compare({"x": journal(0, 0.6), "again": journal(0, 0.6)})))
-    assert any("over seeds" in line for line in shown(compare({"x": journal(0, 0.6), "y": journal(1, 0.6)})))
+def test_three_runs_of_one_seed_have_no_interval_over_seeds() -> None:
+    assert "±" not in " ".join(shown(compare({f"r{number}": journal(0, 0.6) for number in range(3)})))
+    assert "±" in " ".join(shown(compare({f"r{seed}": journal(seed, 0.6) for seed in range(3)})))
 
 
 # --- seeds
