@@ -2,12 +2,11 @@
 
 import os
 import sys
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
-from quorate.api.comparison import Comparison
 from quorate.api.findings import Findings
 from quorate.api.hints import python_hints
 from quorate.api.plugin_classes import name_of
@@ -15,16 +14,14 @@ from quorate.api.result import Result
 from quorate.api.starting_message import print_starting
 from quorate.infra import logs, settings
 from quorate.infra.formats.yaml_files import Document
-from quorate.infra.settings import require_extra
 from quorate.infra.site_access import coordinator_settings
 from quorate.infra.terminal.formatting import plain, print_note
 from quorate.infra.terminal.host_commands import spelled
 from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.service.spool import Spool
-from quorate.orchestrator.storage.journal import read_journal, read_short_names
+from quorate.orchestrator.storage.journal import read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted, with_own_model
-from quorate.reports import comparison
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.short_names import shortened
@@ -171,34 +168,6 @@ def _either(**names: str | None) -> str | None:
     if len(values) > 1:
         raise ConfigError(f"{' and '.join(names)} are two names of one argument", hint=f"pass only {next(iter(names))}")
     return next(iter(values), None)
-
-
-@python_hints()
-def compare(runs: str | Path | Result | Iterable[str | Path | Result]) -> Comparison:
-    """Compare results, or runs by their names or folders. Those that differ only in their seed are summed up.
-
-    Raises ConfigError, also if scipy is missing.
-    """
-    logs.set_up_library()
-    require_extra("a comparison", "scipy")
-    several = [runs] if isinstance(runs, str | Path | Result) else runs
-    results = [run if isinstance(run, Result) else _load_run(run) for run in several]
-    if not results:
-        raise ConfigError("there is nothing to compare", hint="name at least one run")
-    if any(result.is_best for result in results):
-        raise ConfigError("a comparison is of last versions", hint="pass the results without .best")
-    folders: dict[str, Path] = {}
-    for result in results:
-        if (first := folders.setdefault(result.details.run, result.folder)).resolve() != result.folder.resolve():
-            raise ConfigError(
-                f"{first} and {result.folder} are both called {result.name}", hint="give each run its own name"
-            )
-    journals = {name: read_journal(folder) for name, folder in folders.items()}
-    return Comparison(comparison.compare(journals), journals)
-
-
-def _load_run(run: str | Path) -> Result:
-    return Result(find_result(Wanted(str(run)), needs_run=True).file)
 
 
 @python_hints()

@@ -33,7 +33,7 @@ COMMANDS = {
     "runs": "List the runs in runs/ and in the store, with their state.",
     "delete": "Delete a run from runs/ and the store, or at a site.",
     "report": "Report on a run, finished or not: text, JSON, HTML, TensorBoard.",
-    "compare": "Compare runs, and sum up those that differ only in their seed.",
+    "compare": "Compare methods on one experiment, or runs that exist.",
     "audit": "Check the history of a run: every update counted exactly once.",
     "finish": "End a run with its last version, and score that.",
     "cancel": "Ask a run to stop. Its last version stays.",

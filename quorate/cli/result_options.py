@@ -68,10 +68,11 @@ def opened_model(
 
     use_exact_arithmetic()
     with open_other(wanted, against) if against else open_model(wanted) as opened:
-        if against and (error := opened.missing_choice):
-            raise ModelNotChosen(error.message, hint=_for_second_model(error.hint))
-        if classifies or opened.adapter.facts.objective == "captions":  # or else a search uses only the backbone
-            opened.require_scored()
+        uses_model = classifies or opened.adapter.facts.objective == "captions"  # other searches use only the backbone
+        if uses_model and (error := opened.missing_choice):
+            for note in opened.notes_on_state:
+                print_note(note)
+            raise ModelNotChosen(error.message, hint=_for_second_model(error.hint)) if against else error
         notes = opened.notes_on_choice if against or not classifies else opened.notes
         for note in notes if verbose else _in_brief(notes):
             print_note("--against: " + _for_second_model(note) if against else note)

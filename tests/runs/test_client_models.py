@@ -131,6 +131,6 @@ def test_a_site_uses_the_personal_model_that_it_keeps(tmp_path: Path, capsys: py
     Path("site.yaml").rename("clinic.yaml")
     with pytest.raises(ConfigError, match=r"add --data site\.yaml"):
         command.main([*words, "--owner", "elsewhere"], standalone_mode=False)
-    for more, is_shared in (([], True), (["--owner", "elsewhere", "--data", "clinic.yaml"], False)):
+    for more, is_shared in ((["--variant", "all"], True), (["--owner", "elsewhere", "--data", "clinic.yaml"], False)):
         command.main([*words, *more], standalone_mode=False)
         assert ("this is the shared model" in capsys.readouterr().err) == is_shared

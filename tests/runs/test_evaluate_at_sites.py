@@ -73,7 +73,7 @@ def test_sites_score_the_shared_model_of_a_standardised_run_as_they_would_themse
     model = quorate.run(asked, name="model", verbose=False).folder
     found = ask(model, "--json")
     for site in ("north", "south"):
-        own = quorate.evaluate(quorate.load(model, plugins=[TOY]), f"{site}/site.yaml").scores
+        own = quorate.evaluate(quorate.load(model, variant="all", plugins=[TOY]), f"{site}/site.yaml").scores
         assert found["owners"][site]["accuracy"] == pytest.approx(own.accuracy.model_dump())
     assert not any("personal" in warning for warning in found["warnings"])
     assert quorate.load(found["run"], plugins=[TOY]).details.scored_with == "joint"
@@ -111,7 +111,7 @@ def test_a_site_leaves_out_the_images_that_the_model_has_learned_from(connect, t
     for _ in range(2):  # an evaluation does not change what the next one scores
         found = ask(folder, "--json")
         assert {owner: own["images"] for owner, own in found["owners"].items()} == {"north": 6 + 9, "south": 6}
-    assert any("at north leaves out 24 of the images, because the model" in warning for warning in found["warnings"])
+    assert found["left_out"] == 2 * 24 and not any("leaves out" in warning for warning in found["warnings"])
     at_site = quorate.evaluate(quorate.load(folder, plugins=[TOY]), "north/site.yaml")
     assert len(at_site.seen.images) == 24 and at_site.unseen.images == 15
     for path in set(Path("north/images").absolute().rglob("*.png")) - set(map(Path, at_site.seen.images)):

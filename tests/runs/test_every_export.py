@@ -17,6 +17,7 @@ from quorate.api.functions import read
 from quorate.infra.plugins import names
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.shipped import shipped_files
+from tests.support.chosen_model import with_shared_model
 from tests.support.toys import paint, table
 
 IMAGE = "images/flat/blue/000.png"
@@ -74,4 +75,4 @@ def test_an_example_is_exported(example: str, tmp_path: Path, monkeypatch: pytes
     result = quorate.run(example, verbose=False, **shortened(example) | SHORTER.get(example, {}))
     if plan(read(example, None, {})).method.traits.groups:
         result = quorate.load(result.name, client="owner-0")
-    check_export(result, tmp_path / "export", monkeypatch)
+    check_export(with_shared_model(result), tmp_path / "export", monkeypatch)

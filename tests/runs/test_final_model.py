@@ -81,7 +81,7 @@ def test_it_is_not_advised_to_take_a_personal_model_that_it_lacks(sites, monkeyp
     image = str(next(sites.images.rglob("*.png")))
     for site in ("north", "south"):
         Path("site.yaml").write_text(f"data: {{params: {{root: {sites.images / site}}}}}\nprivate: {site}")
-        said = command("predict", "r", image, "--plugin", BACKBONE)
+        said = command("predict", "r", image, "--variant", "all", "--plugin", BACKBONE)
         assert said.exit_code == 0 and ("--owner" in said.stderr) == (site == "north")
 
 

@@ -95,7 +95,8 @@ def folder(tmp_path_factory):
         joint.export("exported")
         quorate.adapt("exported", folder / "images" / "noisy", to="adapted", verbose=False)
         shutil.copy(joint.adapter_file, "lone.safetensors")
-        quorate.run(asked(1, method={"name": "local_only"}), name="alone", verbose=False).export("each")
+        quorate.run(asked(1, method={"name": "local_only"}), name="alone", verbose=False)
+        quorate.load("alone", variant="all").export("each")
         feddf = {"name": "feddf", "params": {"adapters": ADAPTERS}}
         public = {"name": "folder", "params": {"root": str(folder / "new")}}
         quorate.run(asked(1, method=feddf, public=public), name="mixed", verbose=False)

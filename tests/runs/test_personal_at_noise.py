@@ -99,7 +99,9 @@ def test_the_site_flags_images_unlike_its_own(sites: Federation, tmp_path: Path)
 @pytest.mark.slow
 def test_the_owner_is_told_both_scores(sites: Federation, _finished: tuple) -> None:
     row, told = _row(sites), _finished[2][-1].text
-    assert re.findall(r"[\d.]+ %", told) == [percent(row[score]) for score in ("joint", "zero_shot", "personal")]
+    assert re.findall(r"[\d.]+ %(?! interval)", told) == [
+        percent(row[score]) for score in ("joint", "zero_shot", "personal")
+    ]
     assert re.search(rf"{percent(row['joint'], '')} +{percent(row['personal'], '')}", command("runs"))
 
 

@@ -14,6 +14,7 @@ from quorate.compute import device
 from quorate.compute.tensors import unpack
 from quorate.learning import training_device
 from quorate.schemas.run_records import Event
+from tests.support.chosen_model import with_shared_model
 from tests.support.objectives import ABLE, FOR_CLASSES, TEXTS
 from tests.support.protected_round import QUIET
 from tests.support.scenes import draw_scenes, scenes_experiment
@@ -107,7 +108,7 @@ def run_and_predict(asked: dict[str, Any]) -> quorate.Result:
         result = quorate.run(asked, verbose=False)
         assert gpu.refused == []
         if not asked["method"]["params"].get("adapters"):  # which have no common model
-            predict(result, TEXTS if asked.get("objective") == "captions" else [])
+            predict(with_shared_model(result), TEXTS if asked.get("objective") == "captions" else [])
     assert gpu.refused == [] and result.details.status == "finished" and result.accuracy is not None
     if result.details.version:
         assert ("cuda: simulated" in result.details.trained_on) == (asked["device"] != "cpu")
