@@ -18,6 +18,7 @@ from quorate.reports import next_steps, plain_text, short_report, site_results
 from quorate.reports.html.file import write_page
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.errors import ConfigError, RunFailed, SettingsError
+from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
 
@@ -112,7 +113,10 @@ def _print_run(catalog: RunCatalog, run: RunTimeline, *, verbose: bool) -> None:
     if verbose:
         console.print()
         plain_text.print_timeline(run, console)
-    elif not run.report:
+    if verbose and run.report:
+        experiment = first(events, StartedEvent).experiment
+        plain_text.print_steps(list(next_steps.after_run(run.report, FOLDER / run.run, experiment)), console)
+    elif not (verbose or run.report):
         steps = next_steps.while_running(run, is_submitted=Spool().job(run.run).is_open())
         plain_text.print_steps(list(steps), console)
 

@@ -65,7 +65,12 @@ def of_evaluation(evaluation: Evaluation, typed: Typed, most: int | None = None)
         *(_by_column(evaluation, name, most) for name in evaluation.by),
     ]
     advice, *commands = next_step(evaluation, typed)
-    facts = [Fact(name, percent(score.value), f"95 % interval {span(score)}") for name, score in main.items() if score]
+    names = {"balanced": "balanced accuracy"}
+    facts = [
+        Fact(names.get(name, name), percent(score.value), f"95 % interval {span(score)}")
+        for name, score in main.items()
+        if score
+    ]
     return Document(
         heading(evaluation), [result(evaluation)], facts, sections=sections, advice=advice, commands=commands
     )

@@ -41,9 +41,9 @@ def after_run(report: Report, folder: Path, experiment: Mapping[str, Any], file:
     uses = _uses(report, folder, experiment, is_sample=is_sample)
     if not has_classes:
         yield next(uses)
-    yield Step("plots" + Wording(advise(" (or {})", Flag("verbose")), python=""), Command("report", run, Flag("html")))
     if not is_sample:
         yield from _more_test_images(report, experiment)
+    yield Step("plots" + Wording(advise(" (or {})", Flag("verbose")), python=""), Command("report", run, Flag("html")))
     if is_sample:
         yield Step("use your own images", Command("init", "YOUR_FOLDER"))
     elif has_classes and experiment.get("data") and (file := file or _file_of(experiment)):

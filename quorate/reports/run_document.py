@@ -84,7 +84,7 @@ def _facts(report: Report, later: Attachment | None) -> Iterator[Fact]:
     own, scores = report.headline, owner_scores(report)
     lacking = not_counting(report.left_out)
     if later:
-        yield _fact(f"{later.evaluation.headline.name} on {later.images}", later.evaluation.headline)
+        yield _fact(f"{later.evaluation.headline.name} on {later.images!r}", later.evaluation.headline)
     if own.score:
         yield _fact(own.name + (" in the run's own test" if later else "") + lacking, own)
     if own.score and own.zero_shot is not None and not (own.is_noisy or later):

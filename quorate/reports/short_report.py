@@ -97,7 +97,7 @@ def _later_score(later: Attachment) -> str:
 
 
 def _origin(later: Attachment) -> str:
-    said = f"These images are from {later.images}, and were scored after the run."
+    said = f"These images are from {later.images!r}, and were scored after the run."
     if later.is_checked:
         return f"{said} The model has not learned from them."
     return f"{said} Whoever scored them states that the model has not learned from them; Quorate could not check that."

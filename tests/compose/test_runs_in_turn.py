@@ -73,7 +73,8 @@ def test_a_run_goes_on_when_the_next_command_gives_the_workers_another_folder() 
 
 
 def test_the_commands_below_a_result_work_on_the_host() -> None:
-    said = logs("orchestrator")
+    assert "docker compose" in logs("orchestrator").partition("Next:")[2]
+    said = compose("run", "--rm", "orchestrator", "quorate", "report", "second", "--verbose")  # it has all steps
     paste(hint(said, "plots (or --verbose)"))
     assert (CLONE / "second.html").stat().st_uid == USER[0] and not (CLONE / "runs").exists()
     answer = paste(hint(said, "classify images").replace("NEW_IMAGES", "second/east/circle/20.png"))

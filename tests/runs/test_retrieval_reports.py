@@ -20,11 +20,12 @@ from quorate.infra.terminal.formatting import percent, stdout
 from quorate.learning.retrieval import recalls
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.outcome import retrieval, summary, untested
+from quorate.orchestrator.outcome import summary, untested
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports import short_report, site_results
 from quorate.schemas import disclosure
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.from_events import retrieval
 from quorate.schemas.scores.untested import Untested
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.scoring import recalls as scoring

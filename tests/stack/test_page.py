@@ -127,9 +127,11 @@ def test_it_opens_from_disk_with_every_section_and_asks_for_nothing_else(page: P
 
 def test_it_begins_with_the_result_and_folds_the_engine_away(page: Page, file: Path) -> None:
     page.goto(file.as_uri())
-    for part in (page.locator(".facts dd").first, page.locator("#joining + ul"), page.locator("table").first):
+    for part in (page.locator(".answer"), page.locator(".facts dd").first, page.locator(".points")):
         expect(part).to_be_in_viewport(ratio=1)
-    expect(page.locator(".facts > div").first).to_have_text(re.compile(r"accuracy.*\d %.*\d % before training"))
+    expect(page.locator(".facts > div").first).to_have_text(
+        re.compile(r"accuracy.*\d %.*interval \d+ to \d+, on \d+ images")
+    )
     assert not re.search(r"\d [kM]?B\b|wasted|quorum|stale", page.locator("body").inner_text())
     assert [part.get_attribute("id") for part in page.locator("#engine ~ details:not([open])").all()] == FOLDED
 

@@ -105,7 +105,7 @@ def copy_with_page(run: Path, results: Path) -> Path:
     with atomic_folder(target) as part:
         shutil.copytree(run, part, dirs_exist_ok=True)
         try:
-            write_page(saved_timeline(run), read_journal(run), part / PAGE)
+            write_page(saved_timeline(run), read_journal(run), part / PAGE, folder=run)
         except QuorateError as e:
             print_warning(f"run {run.name} has no page: {e}")
     return target
