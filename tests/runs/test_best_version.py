@@ -124,9 +124,11 @@ def test_the_best_version_is_exported(tmp_path, monkeypatch):
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
     data = {"name": "shapes", "params": {"per_class": 5}, "partition": {"name": "by_domain"}}
     asked = {"data": data, "model": "tiny", "method": PEAK, "rounds": SYNC, "evaluate": {"every": 1}}
-    folder = quorate.run(asked, verbose=False).best.export("best")
+    result = quorate.run(asked, verbose=False)
+    folder = result.best.export("best")
     assert run_folder.read_run_adapter(folder).tensors["count"] == 2
-    assert "Version 2 on the owners' test images" in (folder / "README.md").read_text()
+    card = " ".join((folder / "README.md").read_text().replace("\\", "").split())
+    assert "version 2" in card and str(result.best.headline) in card and str(result.headline) not in card
 
 
 def test_validation_chooses_nothing_under_differential_privacy(images, tmp_path):

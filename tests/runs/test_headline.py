@@ -52,16 +52,15 @@ def trained(objective, images_by_owner, per_patient=1):
 
 
 OWNERS = {"north": 300, "south": 60}
-BINS = 1e-3
-"""By how much an AUC of several owners may be off, because a run knows only their histograms."""
 
 
 @pytest.mark.parametrize(
-    ("objective", "measure", "per_patient", "slack"),
-    [("single_label", "accuracy", 3, 1e-12), ("multi_label", "AUC", 1, BINS)],
+    ("objective", "measure", "owners", "per_patient", "slack"),
+    [("single_label", "accuracy", OWNERS, 3, 1e-12), ("multi_label", "AUC", {"north": 360}, 1, 1e-4)],
 )
-def test_a_run_and_evaluate_have_the_same_headline(objective, measure, per_patient, slack):
-    result, evaluation = trained(objective, OWNERS, per_patient)
+def test_a_run_and_evaluate_have_the_same_headline(objective, measure, owners, per_patient, slack):
+    """An owner rounds its AUC to four digits."""
+    result, evaluation = trained(objective, owners, per_patient)
     for headline in (result.headline, evaluation.headline):
         assert (headline.measure, headline.images, headline.units) == (measure, 72, pytest.approx(72 / per_patient))
     assert 0.5 < result.headline.value < 1
@@ -73,7 +72,7 @@ def test_the_auc_of_a_run_has_the_wider_interval_if_the_images_of_a_patient_have
     """Owners do not say how the images without a label fall into groups, so the run assumes the worst."""
     result, evaluation = trained("multi_label", OWNERS, per_patient=3)
     of_run, of_evaluate = result.headline.score, evaluation.headline.score
-    assert of_run.value == pytest.approx(of_evaluate.value, abs=BINS)
+    assert of_run.value == pytest.approx(of_evaluate.value, abs=result.details.scores.auc_error)
     assert of_run.low < of_evaluate.low < of_evaluate.high < of_run.high
 
 

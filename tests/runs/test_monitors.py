@@ -33,7 +33,9 @@ from quorate.reports.timeline import TimelineBuilder
 from quorate.schemas.errors import BlobUnavailable, StoreUnavailable
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.headline import headline_at
 from quorate.schemas.run_records import Event
+from quorate.schemas.scores.headline import bounds
 from quorate.schemas.scores.intervals import wilson
 from quorate.status import run_rows
 from quorate.status.live_page import render
@@ -97,18 +99,18 @@ def test_every_monitor_has_the_newest_scores_with_their_version_and_whom_they_la
     total = round(sum(images.values()))
     shown = f"{100 * sum(scores[owner] * images[owner] for owner in scores) / total:.1f} %"
     low, high = wilson(sum(round(scores[owner] * images[owner]) for owner in scores), total)
-    bounds = f"{floor(100 * low)} to {ceil(round(100 * high, 6))}"
-    headline = f"{shown} on {total} test images (95 % interval {bounds})"
+    ends = f"{floor(100 * low)} to {ceil(round(100 * high, 6))}"
+    headline = f"{shown} on {total} test images (95 % interval {ends})"
 
     table = CliRunner().invoke(runs).output
-    assert f"v6: *{shown} ({bounds})" in table and "r: the scores are of version 6, not counting south" in table
+    assert f"v6: *{shown} ({ends})" in table and "r: the scores are of version 6, not counting south" in table
     (listed,) = json.loads(CliRunner().invoke(runs, ["--json"]).stdout)
     whose = {"version": 6, "measure": "accuracy", "left_out": ["south"]}
     assert listed["scores"] == whose | {"mean": mean, "worst": min(scores.values())}
     so_far = " ".join(CliRunner().invoke(report, ["r"]).output.split())
     assert f"{headline} in version 6, not counting south" in so_far
     page = page_of(Snapshots(settings()))
-    assert f"{shown} ({bounds}) <small>on {total} test images in version 6, not counting south" in page
+    assert f"{shown} ({ends}) <small>on {total} test images in version 6, not counting south" in page
 
     (job := Spool().job("r")).submit(Submission(), is_first=True)
     metrics, display = Metrics("r", made, 20), ProgressDisplay(made, "r", Console(file=io.StringIO(), width=200), 20)
@@ -116,7 +118,7 @@ def test_every_monitor_has_the_newest_scores_with_their_version_and_whom_they_la
         for event in seen:
             watch(event)
     submitted = run_rows.row_of(RunCatalog(settings()), Spool(), "r", [], is_stored=True)
-    assert (f"v6: *{shown} ({bounds})", str(total)) == run_rows.cells(submitted)[4:6]
+    assert (f"v6: *{shown} ({ends})", str(total)) == run_rows.cells(submitted)[4:6]
     line = f"{headline}, worst owner {100 * min(scores.values()):.1f} %, not counting south"
     assert f"version 6: accuracy {line}" in display.console.file.getvalue()
     assert display.scores.status() == f"accuracy of version 6: {line}"
@@ -280,9 +282,10 @@ def test_a_cancelled_run_keeps_its_newest_scores(sites) -> None:
     (folder := Path("runs/r")).mkdir(parents=True)
     (folder / "report.json").write_text(outcome.report.model_dump_json())
     (folder / "journal.jsonl").write_text("".join(event.model_dump_json() + "\n" for event in outcome.events))
-    shown = f"{100 * fmean(Evaluations(outcome.events).at(3).clients.values()):.1f} %"
+    headline = headline_at(Evaluations(outcome.events), 3)
+    shown = f"{100 * fmean(Evaluations(outcome.events).at(3).clients.values()):.1f} % ({bounds(headline.score)})"
     assert f"v3: {shown}" in CliRunner().invoke(runs).output
-    assert f"{shown} <small>in version 3" in page_of(Snapshots(settings()))
+    assert f"{shown} <small>on {headline.images} test images in version 3" in page_of(Snapshots(settings()))
 
 
 def test_each_monitor_says_once_why_three_masked_sites_wait(sites) -> None:

@@ -5,6 +5,7 @@ import re
 import shutil
 from functools import partial
 from math import hypot
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -25,14 +26,15 @@ from quorate.discovery.show import private_run
 from quorate.infra import settings
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.experiment.refused_changes import changed_keys
-from quorate.orchestrator.outcome import private_scores
+from quorate.orchestrator.outcome import private_scores, summary
 from quorate.orchestrator.service import submission
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import run_folder
-from quorate.reports import short_report
+from quorate.reports import plain_text
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data
-from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores
+from quorate.schemas.scores.headline import REASONS, bounds
+from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.status import live_page, run_rows
 from quorate.status.snapshot import Snapshot
 from quorate.use.export import model_card
@@ -246,9 +248,9 @@ def bare_percentages(text):
     """Those that are no interval, and are not followed by one. Charts, weights and waste are exact."""
     text = re.sub(r"<table.*?</table>", lambda found: "" if "weight" in found[0] else found[0], text, flags=re.DOTALL)
     text = re.sub(r"<style.*?</style>|<svg.*?</svg>|<[^>]*>", " ", text, flags=re.DOTALL)
-    text = re.sub(
-        r"(about \d+ % \()?\d+ to \d+ %|95 % interval|(wasted|asked for,) [\d.]+ %", "", " ".join(text.split())
-    )
+    headline = r"about \d+ % (on about \d+ test images \(95 % interval |\()\d+ to \d+\)"
+    others = r"(about \d+ % \()?\d+ to \d+ %|95 % interval|(wasted|asked for,) [\d.]+ %"
+    text = re.sub(f"{headline}|{others}", "", " ".join(text.split()))
     return re.findall(r".{,30}\d ?%", text)
 
 
@@ -264,13 +266,17 @@ def test_no_output_has_a_noisy_figure_without_its_interval(at_sites, monkeypatch
     row = run_rows.row_of(run_rows.RunCatalog(settings.read()), Spool(), "r", [], is_stored=True)
     said.append(live_page.render(Snapshot(at=1, rows=[row]), 1))
     for text in said:
-        assert private_scores.interval(outcome.report.noisy_scores.accuracy) in text and not bare_percentages(text)
+        assert bounds(outcome.report.noisy_scores.accuracy) in " ".join(text.split())
+        assert not bare_percentages(text)
     assert bare_percentages("about 61 % (45 to 70 %; about 63 % without training)")
 
 
 @pytest.mark.slow
 def test_a_figure_that_the_noise_hides_is_left_out(at_sites):
     counts = NoisyCounts(outcomes=(1, -2, 3, 1), classes=((2, 1), (-1, 2)), noise=4)
-    report = at_sites[1].report.model_copy(update={"noisy_scores": NoisyScores.of({"east": counts}, ("a", "b"))})
-    said = " ".join(short_report.lines(report, [], 200))
-    assert "unknown accuracy" in said and "%" not in said and private_scores.is_doubtful(report)
+    outcome, sent = at_sites[1], {"noisy_counts": counts.model_dump()}
+    events = [event for event in outcome.events if event.event != "evaluated"]
+    events.append(next(e for e in outcome.events if e.facts.get("noisy_counts")).model_copy(update={"facts": sent}))
+    report = summary.at_version(outcome.report, events, outcome.report.version)
+    said = " ".join(plain_text.summary_lines(report, Path("elsewhere"), 200))
+    assert REASONS["noise"] in said and "%" not in said and private_scores.is_doubtful(report)

@@ -105,8 +105,14 @@ def test_init_the_result_and_the_card_hold_on_fresh_images(seed, fresh, tmp_path
     result = quorate.run(experiment | brief | EDITS[edit], verbose=False)
     visitors = quorate.load(result.folder, variant="visitors", plugins=[experiment["model"]["backbone"]])
     report, truth = shortened(result.details, short_names_in(read_journal(result.folder))), Truth(result, fresh)
-    said = "\n".join([*short_report.result(report), *short_report.worries(report)]).replace("\xa0", " ")
-    assert "small owners sway the mean" in result.verdicts[-1]
+    said = "\n".join(
+        [
+            *short_report.result(report),
+            *short_report.remarks(report),
+            *short_report.answers(report),
+            *short_report.worries(report),
+        ]
+    ).replace("\xa0", " ")
     check_init(of_init, report, is_edited=bool(EDITS[edit]))
     check_accuracy(said, card_of(result), report, truth)
     check_warnings(said, report, truth, owners)
@@ -133,12 +139,13 @@ def check_accuracy(said, card, report, truth):
     tested = Counter({c.name: c.images for c in report.classes})
     right = sum(count for true, taken, count in report.confusion if true == taken)
     for text in (said, card):
-        *counts, low, high = re.search(
-            r"all test images: .*\((\d+) of (\d+); 95 % interval (\S+)-(\S+);", text
-        ).groups()
-        assert list(map(int, counts)) == [right, tested.total()]
+        pattern = r"([\d.]+) % on (\d+) test images \(95 % interval (\d+) to (\d+)\)"
+        value, images, low, high = re.search(pattern, " ".join(text.split())).groups()
+        assert (value, int(images)) == (f"{100 * (right / tested.total()):.1f}", tested.total())
         slack = 3  # about two standard errors of the fresh images
-        assert float(low) - slack <= 100 * truth.accuracy(tested) <= float(high) + slack
+        score = report.headline.score
+        assert (int(low), int(high)) == pytest.approx((100 * score.low, 100 * score.high), abs=1)
+        assert 100 * score.low - slack <= 100 * truth.accuracy(tested) <= 100 * score.high + slack
     if report.cross_validated:
         assert "probabilities are calibrated" in card
         calibrating = read_adapter(truth.model.adapter_file).facts.doubt.calibrating

@@ -2,6 +2,7 @@
 
 import io
 import re
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,8 @@ from quorate.schemas.messages import overdue
 from quorate.schemas.report import Accuracies, HeldOut, Report
 from quorate.schemas.run_records import Event, LedgerEntry
 from quorate.schemas.scores.benefit import Benefit, Gain
+from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.intervals import share_of
 from tests.support.toys import experiment
 
 SIX = {"in_flight": 8, "quorum": 6}
@@ -117,7 +120,7 @@ def test_what_comes_from_a_worker_is_shown_as_it_is_and_stops_nothing(terminal: 
     _watch(console, [_event("rejected", 1.0, 0, "bob", reason="names", detail=detail)])
     assert f"names ({detail})" in _text(console)
     console = _console(terminal=terminal)
-    print_report(_report(status="failed", reason=f"the owner said: {detail}"), console)
+    print_report(_report(status="failed", reason=f"the owner said: {detail}"), Path("elsewhere"), console)
     assert f"the owner said: {detail}" in _text(console)
 
 
@@ -355,6 +358,7 @@ def _report(**changes: Any) -> Report:
         "version": 20,
         "seconds": 31.24,
         "virtual_seconds": 412.0,
+        "headline": Headline(score=share_of(0.7, 200), images=200, units=200, zero_shot=0.1),
         "accuracy": accuracies,
         "bytes_up": 2_104_000,
         "bytes_down": 999,
@@ -376,17 +380,26 @@ def _report(**changes: Any) -> Report:
 
 def _shown(report: Report, width: int = 80) -> str:
     console = _console(terminal=False, width=width)
-    print_report(report, console)
+    print_report(report, Path("elsewhere"), console)
     return _text(console)
 
 
+def _rows(text: str, name: str) -> list[list[str]]:
+    """The cells after this name, in each table."""
+    return [line.removeprefix(name).split() for line in text.splitlines() if line.startswith(f"{name} ")]
+
+
+NO_IMAGES = ["–"] * 3
+PHOTO = [[*NO_IMAGES, "50.0", "81.2"], ["100", "98", "1", "0", "1", "75.0"]]  # it has 300 of 400 of the weight
+
+
 def test_the_table_holds_accuracies_ledger_and_share_of_the_weight() -> None:
-    rows = {line.split()[0]: line.split() for line in _shown(_report(), 120).splitlines() if line.strip()}
-    assert rows["photo-0"] == ["photo-0", "50.0", "81.2", "100", "98", "1", "0", "1", "75.0"]  # 300 of 400
-    assert rows["cartoon-and-comics-12"][1:] == ["–", "60.0", "20", "20", "0", "0", "0", "25.0"]
-    assert rows["mean"][1:] == rows["worst"][1:] == ["50.0", "81.2"]  # of the one client that has both scores
-    assert "left out of mean and worst: 1 owner with" in _shown(_report())
-    assert rows["sketch"] == ["sketch", "*", "25.0", "37.5"]
+    text = _shown(_report(), 120)
+    assert _rows(text, "photo-0") == PHOTO
+    assert _rows(text, "cartoon-and-comics-12") == [[*NO_IMAGES, "–", "60.0"], ["20", "20", "0", "0", "0", "25.0"]]
+    assert _rows(text, "mean") == _rows(text, "worst") == [["50.0", "81.2"]]  # of the one client that has both scores
+    assert "left out of mean and worst: 1 owner with" in text
+    assert _rows(text, "sketch (held out)") == [[*NO_IMAGES, "25.0", "37.5"]]
 
 
 def test_a_verdict_that_is_too_long_breaks_before_its_figures(
@@ -408,10 +421,7 @@ def test_of_many_owners_the_summary_names_the_weakest() -> None:
     accuracy = Accuracies(zero_shot=dict.fromkeys(final, 0.1), final=final, mean=0.245, worst=0.0)
     console = _console(terminal=False)
     print_summary(_report(accuracy=accuracy), Path("runs/demo"), console)
-    assert _text(console).splitlines()[:2] == [
-        "Result: the joint model has an accuracy of 24.5 % (10.0 % without training).",
-        "Mean of 50 owners, from 0.0 % (c00) to 49.0 %.",
-    ]
+    assert "Mean of 50 owners: 24.5 %, from 0.0 % (c00) to 49.0 %." in _text(console).splitlines()
 
 
 def test_the_numbers_under_the_table_have_units() -> None:
@@ -425,9 +435,8 @@ def test_the_numbers_under_the_table_have_units() -> None:
 def test_the_table_fits_80_columns_with_every_client_on_one_line() -> None:
     lines = _shown(_report(), 80).splitlines()
     assert all(cell_len(line) <= 80 for line in lines)
-    (row,) = [line for line in lines if line.startswith("photo-0")]
-    assert row.split() == ["photo-0", "50.0", "81.2", "100", "98", "1", "0", "1", "75.0"]
-    assert sum(line.startswith("cartoon-and-comics-12") for line in lines) == 1
+    assert _rows("\n".join(lines), "photo-0") == PHOTO
+    assert [len(row) for row in _rows("\n".join(lines), "cartoon-and-comics-12")] == [5, 6]
     assert all("…" not in line for line in lines)
 
 
@@ -436,18 +445,20 @@ def test_a_very_long_name_gets_a_line_of_its_own_and_nothing_is_cut() -> None:
     accuracies = Accuracies(zero_shot={long: 0.5}, final={long: 0.75}, mean=0.75, worst=0.75)
     ledger = {long: LedgerEntry(asked=20, accepted=20, weight=1.0)}
     lines = _shown(_report(accuracy=accuracies, ledger=ledger), 80).splitlines()
-    row = lines[lines.index(long) + 1]
-    assert row.split() == ["50.0", "75.0", "20", "20", "0", "0", "0", "100.0"] and cell_len(row) <= 80
+    rows = [row for name, row in pairwise(lines) if name == long]
+    assert [row.split() for row in rows] == [[*NO_IMAGES, "50.0", "75.0"], ["20", "20", "0", "0", "0", "100.0"]]
+    assert max(map(cell_len, lines)) <= 80
 
 
 def test_a_failed_run_says_why() -> None:
     text = _shown(_report(status="failed", reason="too few updates", virtual_seconds=None))
-    assert "failed: version 20" in text and "reason: too few updates" in text and "virtual" not in text
+    assert "failed: version 20" in text and "Reason: too few updates" in text and "virtual" not in text
 
 
 def test_a_run_without_any_number_can_be_shown() -> None:
-    empty = _report(status="failed", version=0, accuracy=Accuracies(), ledger={})
-    assert _shown(empty).startswith("failed: version 0"), "no table, because there is nobody to list"
+    empty = _report(status="failed", version=0, accuracy=Accuracies(), ledger={}, headline=Headline())
+    assert "failed: version 0" in _shown(empty)
+    assert "─" not in _shown(empty), "no table, because there is nobody to list"
 
 
 @pytest.mark.parametrize(
