@@ -21,7 +21,8 @@ T2 = 4.303
 
 def run(seed, right, method="fedavg", *, tested="a", central=None, free="z", code=None):
     """Ann has 98 of 100 test images, and gets `right` of them right. Bob has two, and none. tested: names them."""
-    asked = Experiment(name="toy", seed=seed, sites=("ann", "bob"), method=method)
+    choice = {"name": method} if isinstance(method, str) else method
+    asked = Experiment(name="toy", seed=seed, sites=("ann", "bob"), method=choice)
     keys = {"train": "".join(8 * c for c in "abcde" if c != tested), "test": 8 * tested, "free": 8 * free}
     clients = {"ann": {"train": 392, "test": 98}, "bob": {"train": 8, "test": 2}}
     held_out = [] if central is None else ["central-test"]
