@@ -5,25 +5,18 @@ The level `noise` has a list of its own, `AT_NOISE`, so a new field stays at suc
 tests/runs/test_disclosure.py fails if a message has a field or a metric that is not listed.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Set
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any
 
-from pydantic import BaseModel
-
+from quorate.schemas.listed_parts import KEYED, Listed, listed, listed_part
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy
 from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.privacy import keeps_scores
 from quorate.schemas.scores.retrieval import LONG_CAPTIONS
 from quorate.schemas.zero_shot_share import ACCURACIES
-
-Listed = Set[tuple[str, str]]
-"""Fields, each with the name of its class, and keys, each with the name of its dictionary."""
-
-KEYED = ("metrics", "comparisons")
-"""The dictionaries whose keys say what a value means, and must be listed like fields."""
 
 ExperimentJson = Mapping[str, Any]
 """An experiment as a journal has it, which may lack keys that are off."""
@@ -556,11 +549,6 @@ def _of_objective(experiment: ExperimentJson, policy: Policy | None) -> list[Dis
     return rows
 
 
-def listed(groups: Iterable[Mapping[str, str]]) -> Listed:
-    """All that these groups name. Each has the form of `Disclosure.fields`."""
-    return {(kind, name) for group in groups for kind, names in group.items() for name in names.split()}
-
-
 def listed_for_training(experiment: ExperimentJson, policy: Policy | None, of_method: Iterable[str]) -> Listed:
     """What may leave of a training, in the label of an update and in the answer.
 
@@ -577,31 +565,6 @@ def listed_for_training(experiment: ExperimentJson, policy: Policy | None, of_me
 def _has_outside_method(experiment: ExperimentJson) -> bool:
     name: str = experiment.get("method", {}).get("name", "")
     return ":" in name and not name.startswith("quorate.")
-
-
-def listed_part[Model: BaseModel](model: Model, allowed: Listed) -> Model:
-    """The model with only the allowed fields and keys, at any depth.
-
-    Other fields get their defaults. One without a default is missing, so the receiver refuses the message.
-    """
-    return type(model).model_construct(**listed_fields(model, allowed))
-
-
-def listed_fields(message: object, allowed: Listed) -> dict[str, Any]:
-    """The allowed fields of a model or a dataclass, each with only its allowed parts."""
-    kind, fields = type(message).__name__, vars(message)
-    return {name: _listed_value(name, value, allowed) for name, value in fields.items() if (kind, name) in allowed}
-
-
-def _listed_value(field: str, value: Any, allowed: Listed) -> Any:
-    if isinstance(value, BaseModel):
-        return listed_part(value, allowed)
-    if isinstance(value, dict):
-        keys = [key for key in value if field not in KEYED or (field, key) in allowed]
-        return {key: _listed_value(field, value[key], allowed) for key in keys}
-    if isinstance(value, tuple | list):
-        return type(value)(_listed_value(field, part, allowed) for part in value)
-    return value
 
 
 def without_scores(result: ClientResult) -> ClientResult:

@@ -71,6 +71,13 @@ def test_an_invitation_brings_the_classes_and_the_advice_is_to_join():
     assert "quorate join north.invitation archive" in advice and "quorate run" not in advice
 
 
+@pytest.mark.parametrize("options", ["--classes amber,blue", "--classes amber --public 127.0.0.1:1"])
+def test_up_refuses_classes_that_no_invitation_could_pass_on(options):
+    error = command("up", *options.split()).exception
+    assert error.exit_code == 2 and "--classes" in str(error)
+    assert not Path(".quorate").exists()
+
+
 def test_a_site_labels_with_the_classes_of_its_last_run(tmp_path, monkeypatch):
     classes = tuple(own.name for own in Federation(tmp_path).run("joint").report.classes)
     monkeypatch.chdir(tmp_path / "north")

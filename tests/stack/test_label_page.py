@@ -153,6 +153,17 @@ def test_keys_and_the_mouse_answer_skip_correct_and_undo_across_batches(page, fo
         expect(page.locator("#classes small")).to_have_text(["2", "0", "5"])
 
 
+def test_the_page_asks_for_the_test_images_and_then_ends(page, folder):
+    with served(folder, test=3) as server:
+        page.goto(server.url)
+        expect(page.locator("#title")).to_contain_text("test")
+        given = {press(page, "1"): "amber" for _ in range(3)}
+        expect(page.locator("#commands")).to_be_visible()
+        assert saved_answers(page, folder) == given and len(given) == 3
+        expect(page.locator("#testing")).to_contain_text("3 test")
+    assert (folder / "labels.csv").read_text().count(",test,") == 3
+
+
 def test_held_keys_fast_keys_and_a_slow_picture_label_nothing_unseen(page, folder):
     with served(folder) as server:
         held = []

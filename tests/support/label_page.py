@@ -52,9 +52,11 @@ class Served:
 
 
 @contextmanager
-def served(folder: Path, classes: Sequence[str] = CLASSES, size: int = 5, *, waits: bool = True) -> Iterator[Served]:
+def served(
+    folder: Path, classes: Sequence[str] = CLASSES, size: int = 5, *, waits: bool = True, test: int = 0
+) -> Iterator[Served]:
     """The page of a folder on a free port, with its first batch chosen unless `waits` is off."""
-    options = Options(classes=classes, size=size, backbone="tiny")
+    options = Options(classes=classes, size=size, backbone="tiny", test=test)
     with open_session(folder, options, folder.with_name("cache")) as session, page_socket(0) as bound:
         session.batch(None if waits else 0)
         server = make_server(

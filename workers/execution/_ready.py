@@ -9,7 +9,8 @@ from quorate.compute.tensors import Tensors
 from quorate.data.encoding.lazy_images import images_used
 from quorate.learning.method import Client, Update
 from quorate.learning.pipeline import Label
-from quorate.schemas.disclosure import listed_fields, listed_for_training
+from quorate.schemas.disclosure import listed_for_training
+from quorate.schemas.listed_parts import listed_fields
 from quorate.schemas.messages import BlobRef, ClientResult, ClientSlot
 from quorate.workers.execution.site import Site
 

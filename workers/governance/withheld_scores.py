@@ -7,7 +7,8 @@ single cell is left out: the other figures would then be wrong, or would give it
 from collections.abc import Iterable, Iterator
 
 from quorate.schemas import disclosure
-from quorate.schemas.disclosure import MOST_REVEALING, Disclosure, ExperimentJson, listed, listed_part
+from quorate.schemas.disclosure import MOST_REVEALING, Disclosure, ExperimentJson
+from quorate.schemas.listed_parts import listed, listed_part
 from quorate.schemas.messages import ClientResult, Description, Manifest, TaskFailure
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import keeps_scores
