@@ -20,7 +20,7 @@ from quorate.data.thumbnails import _OUTLINE_SIDE, Thumbnails
 NEAR, CLOSER, CROWD = 0.8, 0.4, 24
 """A near copy has this correlation, and at most this share of the distance to the 24th closest image."""
 
-NEAR_IN_SERIES, CLOSER_IN_SERIES = 0.75, 0.5
+NEAR_IN_SERIES, CLOSER_IN_SERIES = 0.7, 0.6
 """The same if most images have a near copy. They then come in series, and a missed link would cut one in two."""
 
 BLOCK = 2048

@@ -25,13 +25,19 @@ from tests.support.site_federation import TOY, Federation, command
 from tests.support.toys import paint
 
 pytestmark = pytest.mark.slow
-ALARM = "the accuracy is probably too high"
+ALARM = "test images have a near copy in training"
 
 
 @pytest.fixture(autouse=True)
 def here(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+
+
+@pytest.fixture
+def unsplit(monkeypatch):
+    """The split misses all near copies, as it does those that only features show."""
+    monkeypatch.setattr("quorate.data.splitting.run_split.with_near_copies", lambda images, cache: images)
 
 
 def run(backbone="small", partition=None, **changes):
@@ -68,20 +74,29 @@ def draw(folder, kind, originals):
 
 
 @pytest.mark.parametrize(("kind", "originals"), [("frames", 12), ("slices", 12), ("mirrored", 24)])
-def test_variants_without_names_raise_an_alarm_with_true_examples(kind, originals):
+def test_variants_without_names_are_on_one_side_of_the_split(kind, originals):
+    draw("images", kind, originals)
+    report = run().details
+    assert report.trust.near_copies.found == 0 < report.trust.near_copies.searched and report.headline.score
+
+
+@pytest.mark.parametrize(("kind", "originals"), [("frames", 12), ("slices", 12), ("mirrored", 24)])
+def test_variants_that_remain_leave_no_accuracy_but_true_examples(kind, originals, unsplit):
     origins = draw("images", kind, originals)
     result = run()
     facts = run_folder.read_run_adapter(result.folder).facts
     card = model_card.write(model_card.CardData(facts, result.details, read_journal(result.folder), None, 0))
     report = command("report", "r", "--verbose").output
     assert ALARM in command("report", "r").output
-    assert result.verdicts[0].startswith(ALARM) and ALARM in card and ALARM in report and "near_copies/r.csv" in report
+    assert result.details.headline.score is None and result.details.accuracy.mean is None
+    assert "--role group=" in " ".join(report.split())
+    assert ALARM in result.verdicts[0] and ALARM in card and ALARM in report and "near_copies/r.csv" in report
     _, *pairs = csv.reader(Path("cache/.near_copies/r.csv").read_text().splitlines())
     assert len(pairs) == result.details.trust.near_copies.found
     assert np.mean([origins[test] == origins[copy] for test, copy in pairs]) > 0.9
 
 
-def test_a_video_is_found_although_one_of_its_frames_has_another_label():
+def test_a_video_is_found_although_one_of_its_frames_has_another_label(unsplit):
     for file in {number: Path(file) for file, number in draw("images", "frames", 12).items()}.values():
         file.rename(Path("images", {"cat": "dog", "dog": "cat"}[file.parent.name], file.name))
     copies = run().details.trust.near_copies
@@ -96,7 +111,7 @@ def test_independent_pictures_raise_none_and_a_run_that_may_stop_early_searches_
     assert copies.searched > 15 and not copies.is_inflated and calls == [96]
 
 
-def test_a_site_sends_counts_and_keeps_the_names(tmp_path):
+def test_a_site_sends_counts_and_keeps_the_names(tmp_path, unsplit):
     origins = draw(tmp_path / "north" / "images", "frames", 12)
     federation = Federation(tmp_path)
     copies = federation.run().report.trust.near_copies

@@ -90,7 +90,7 @@ class Federation:
         """A run of two versions, unless the changes say otherwise."""
         rounds = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0}
         rounds |= changes.pop("rounds", {})
-        asked = experiment(sites=tuple(DOMAINS), rounds=rounds, **changes)
+        asked = experiment(**{"sites": tuple(DOMAINS), "rounds": rounds} | changes)
         blobs, key_holder = FileBlobs(self.root / "blobs"), f"file:{self.root}/key-holder"
         runtime = Runtime(blobs=blobs, state=self.state, stream=self.stream, bus=self, key_holder=key_holder)
         return runs.execute(plan(asked), runtime, name, lambda _: None)

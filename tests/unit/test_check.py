@@ -130,17 +130,16 @@ def test_a_site_is_told_a_command_that_uses_its_file(
     assert _check(capsys, file)[1][-1] == f"# ready to join: {step}"
 
 
-def test_a_copy_of_a_training_image_among_those_to_test_on_is_named(
+def test_a_copy_of_a_training_image_among_those_to_test_on_is_left_out_and_counted(
     here: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     parts = paint(here / "parts", domains=("train", "test"))
     alone = ("data.params.root=parts", "rounds={in_flight: 1, quorum: 1, floor: 1}")
-    assert not [line for line in _check(capsys, "e.yaml", *alone)[1] if "tested on" in line]
+    assert not [line for line in _check(capsys, "e.yaml", *alone)[1] if "leaves out" in line]
     shutil.copy(parts / "train" / "blue" / "000.png", parts / "test" / "blue" / "copy.png")
     code, out, _ = _check(capsys, "e.yaml", *alone)
-    (said,) = [line for line in out if "tested on" in line]
-    assert code == 0 and said.startswith("# warning: trained on and tested on: 1 image, such as")
-    assert "parts/test/blue/copy.png, a copy of " in said and "parts/train/blue/000.png; " in said
+    (said,) = [line for line in out if "leaves out" in line]
+    assert code == 0 and "1 image " in said and any("30 test" in line for line in out)
 
 
 def test_the_defaults_in_force_are_printed(here: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -9,9 +9,9 @@ from typing import Any
 import numpy as np
 import pytest
 from PIL import Image
-from structlog.testing import capture_logs
 
 from quorate.data.image_contents import short_hash
+from quorate.data.image_copies import with_copies
 from quorate.data.images import Images, Indices
 from quorate.data.reading.loader import read_folder
 from quorate.data.splitting.owners import Owners, owners_of, read_images, read_owners
@@ -169,13 +169,6 @@ def test_the_added_validation_part_has_whole_groups_and_the_test_part_stays() ->
     assert owners.find("client-0").parts.test.tolist() == list(range(100, 120))
 
 
-def test_a_given_split_is_kept_with_a_warning_of_groups_on_both_sides() -> None:
-    owners = owners_of(patients([3] * 4, parts=PARTS * 4), Data(), seed=0)
-    assert counts(owners) == [[2, 2]] * 3
-    (warning,) = leak_warnings(owners)
-    assert warning.startswith("groups on both sides of the split that the data give: 4 test images, such as 2.png")
-
-
 def test_a_later_run_keeps_the_part_of_each_group_with_new_images_and_another_partition() -> None:
     first, later = Splitter(Data(), 0), Splitter(Data(partition=PARTITIONS[1]), 1)
     record = first.decide(patients([3] * 20))[0]
@@ -223,22 +216,14 @@ def test_copies_at_two_owners_are_in_one_part_also_for_a_worker_with_an_empty_ca
     assert layout(checked) == layout(owners) and not list(leak_warnings(checked))
 
 
-def test_the_split_of_the_paper_ignores_copies_with_a_warning(tmp_path: Path) -> None:
+def test_the_split_of_the_paper_parts_copies_but_does_not_test_on_them(tmp_path: Path) -> None:
     data = Data(params={"root": str(copied(tmp_path / "images"))}, split="permutation")
-    owners = read_owners(data, seed=0, cache=tmp_path)
-    assert layout(owners) == layout(owners_of(read_images(data, tmp_path), data, seed=0))
-    assert next(leak_warnings(owners)).startswith("trained on and tested on")
-
-
-def test_a_run_on_a_given_split_says_that_it_tests_on_copies(tmp_path: Path) -> None:
-    data = Data(params={"root": str(copied(tmp_path / "images", ("train", "test")))})
-    setting = Setting(experiment=experiment(tmp_path, data=data.model_dump()))
-    _, changes = RunData(setting, "run", tmp_path, None).begin()
-    assert changes and changes.copied == 20
-    with capture_logs() as logs:
-        sent = RunData(setting, "run", tmp_path, Site("clinic", site_data(data=data, private=tmp_path))).begin()
-    assert sent == (None, None) and [log["copied"] for log in logs] == [20]
-    assert len(list(find_overlap(read_owners(data, seed=0, cache=tmp_path).clients.values()))) == 20
+    drawn = read_owners(data, seed=0, cache=tmp_path)
+    assert layout(drawn) == layout(owners_of(read_images(data, tmp_path), data, seed=0))
+    owners = Splitter(data, 0).first_owners(with_copies(read_images(data, tmp_path), tmp_path))
+    assert owners.not_tested == len(list(find_overlap(drawn.clients.values()))) > 0
+    assert not list(find_overlap(owners.clients.values()))
+    assert owners.find("client-0").parts.train.tolist() == drawn.find("client-0").parts.train.tolist()
 
 
 def test_a_picture_in_two_classes_is_named(tmp_path: Path) -> None:

@@ -194,7 +194,7 @@ def test_only_separators_between_words_are_a_matter_of_spelling() -> None:
     assert separator_variants(names) == [["Oak_Tree", "oak tree", "oak-tree", "oaktree"], ["grade 1", "grade1"]]
 
 
-def test_check_and_a_run_warn_of_copies_in_a_given_split(capsys: pytest.CaptureFixture) -> None:
+def test_check_and_a_run_count_the_copies_in_a_given_split(capsys: pytest.CaptureFixture) -> None:
     for path in photos("data/train/{c}/{i}.png", size=(64, 64)):
         copy = Path("data/test", path.parent.name, f"copy{path.stem}.jpg")
         copy.parent.mkdir(parents=True, exist_ok=True)
@@ -204,9 +204,9 @@ def test_check_and_a_run_warn_of_copies_in_a_given_split(capsys: pytest.CaptureF
     experiment = {"data": {"params": {"root": "data"}}, "model": "tests.support.toys:ToyBackbone", "method": "fedavg"}
     rounds = {"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1}
     warnings = "\n".join(quorate.check(experiment, rounds=rounds).warnings)
-    assert "trained on and tested on: 10 images" in warnings and "in two classes: 1 picture" in warnings
-    quorate.run(experiment, rounds=rounds)
-    assert "10 of the test images have a copy in training" in " ".join(capsys.readouterr().err.split())
+    assert "leaves out 10 images" in warnings and "in two classes: 1 picture" in warnings
+    assert quorate.run(experiment, rounds=rounds).details.trust.left_out == 10
+    assert "leaves out 10 of the images" in " ".join(capsys.readouterr().err.split())
 
 
 def test_folders_of_studies_are_joined_by_their_patient() -> None:

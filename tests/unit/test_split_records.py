@@ -13,8 +13,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from PIL import Image
 
-from quorate.data.images import ListedImage, build_images
-from quorate.data.splitting.owners import read_owners
+from quorate.data.images import Indices, ListedImage, build_images
+from quorate.data.splitting.owners import Owner, Owners, read_owners
 from quorate.data.splitting.run_split import Splitter
 from quorate.data.train_test_split import PARTS
 from quorate.schemas.errors import ConfigError, DataError
@@ -126,12 +126,24 @@ def test_an_image_keeps_its_part_whatever_happens_to_the_files(
     assert set(first.values()) == set(PARTS)
 
 
+def _without_seen(owner: Owner, owners: Owners) -> Owner:
+    def unseen(places: Indices, *parts: str) -> Indices:
+        seen = {o.images.contents[i] for o in owners.clients.values() for p in parts for i in getattr(o.parts, p)}
+        return places[[owner.images.contents[i] not in seen for i in places]]
+
+    parts = owner.parts
+    return replace(owner, parts=replace(parts, val=unseen(parts.val, "train"), test=unseen(parts.test, "train", "val")))
+
+
 @pytest.mark.parametrize("data", DATA)
 def test_a_first_run_has_the_split_of_its_seed_also_with_copies(tmp_path: Path, data: dict[str, Any]) -> None:
     lineage = Lineage(tmp_path)
     shutil.copytree(lineage.folders[0], lineage.folders[-1], dirs_exist_ok=True)
     lineage.begin(7, **data)
-    found, wanted = lineage._worker().owners()[0], read_owners(lineage.data, seed=7, cache=tmp_path)
+    found = lineage._worker().owners()[0]
+    wanted = read_owners(lineage.data, seed=7, cache=tmp_path)
+    if lineage.data.split == "permutation":  # it parts copies, which then are not scored
+        wanted = replace(wanted, clients={name: _without_seen(own, wanted) for name, own in wanted.clients.items()})
     for name, owner in (wanted.clients | wanted.held_out).items():
         assert (found.find(name).images.paths, repr(found.find(name).parts)) == (owner.images.paths, repr(owner.parts))
 

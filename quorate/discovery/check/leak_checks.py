@@ -97,7 +97,7 @@ def _missed_groups(owners: Sequence[Owner]) -> Iterator[Finding]:
         labels=np.concatenate([images.labels for images in own]),
         domains=tuple(domain for images in own for domain in images.domains),
         classes=own[0].classes,
-        groups=tuple(key for images in own for key in images.copies),  # these stay together anyway
+        groups=tuple(key for images in own for key in images.contents),  # identical files need no group
     )
     if not any(images.groups for images in own) and (rules := named_rules(images)):
         text = "the names suggest groups, whose images may be both trained and tested on"

@@ -1,0 +1,146 @@
+"""No score covers an image whose patient, copy or near copy the model has learned from."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from quorate.data.image_copies import with_copies
+from quorate.data.images import Images
+from quorate.data.near_copy_sets import with_near_copies
+from quorate.data.splitting.owners import Owners, read_images
+from quorate.data.splitting.run_split import SiteRecords, Splitter
+from quorate.data.splitting.split_gaps import find_gaps
+from quorate.data.train_test_split import PARTS
+from quorate.discovery.check.leak_checks import leak_warnings
+from quorate.schemas.experiment import Data, Setting
+from quorate.schemas.splits import SplitRecord
+from quorate.workers.execution.run_data import RunData
+from quorate.workers.execution.site import Site
+from tests.support.policies import site_data
+from tests.support.toys import experiment, paint
+from tests.support.videos import film
+
+ROWS = (
+    ("ann", "train"), ("ann", "val"), ("ann", "test"), ("bob", "val"), ("bob", "test"), ("cy", "test"),
+    ("dee", "train"),
+)  # fmt: skip
+
+
+def given(rows=ROWS, **fields) -> Images:
+    groups, parts = zip(*rows, strict=True)
+    numbers = range(len(rows))
+    images = Images(
+        paths=tuple(Path(f"{i}.png") for i in numbers), labels=np.zeros(len(rows), np.int64),
+        domains=("all",) * len(rows), classes=("cat",), groups=groups, parts=parts,
+        contents=tuple(f"{i:08}" for i in numbers),
+    )  # fmt: skip
+    return replace(images, **fields)
+
+
+def later_task(splitter: Splitter, images: Images) -> Owners:
+    """The owners for a worker that has only the stored record, and knows no copies."""
+    record = SplitRecord.model_validate_json(splitter.decide(images)[0].model_dump_json())
+    return splitter.owners(replace(images, copies=()), record)
+
+
+def parts(owners: Owners) -> list[list[int]]:
+    return [[i for owner in owners.clients.values() for i in getattr(owner.parts, part).tolist()] for part in PARTS]
+
+
+def sides(owners: Owners) -> dict[Path, str]:
+    return {o.images.paths[i]: part for o in owners.clients.values() for part in PARTS for i in getattr(o.parts, part)}
+
+
+def test_a_given_split_scores_no_image_of_a_patient_that_is_learned_from():
+    owners = later_task(Splitter(Data(), 0), given())
+    assert parts(owners) == [[0, 6], [3], [5]] and owners.not_tested == 2
+    (warning,) = leak_warnings(Splitter(Data(), 0).first_owners(given()))
+    assert "leaves out 2 images" in warning
+
+
+@pytest.mark.parametrize("field", ["contents", "copies"])
+def test_identical_files_and_copies_count_like_a_patient(field):
+    images = given(groups=(), **{field: tuple(name.ljust(8, "x") for name, _ in ROWS)})
+    assert parts(later_task(Splitter(Data(), 0), images)) == [[0, 6], [3], [5]]
+
+
+def test_a_patient_that_another_owner_trains_on_is_not_tested():
+    images = given([("ann", "train"), ("bob", "train"), ("ann", "test")], clients=("east", "west", "west"))
+    owners = later_task(Splitter(Data(), 0), images)
+    assert not len(owners.clients["west"].parts.test) and find_gaps(owners).owners["west"] == "learned"
+
+
+def test_folds_train_on_the_validation_images_but_not_on_those_that_the_test_leaves_out():
+    assert parts(later_task(Splitter(Data(), 0, uses_all_labels=True), given())) == [[0, 1, 3, 6], [], [5]]
+
+
+def test_a_stored_run_keeps_its_test_images():
+    splitter = Splitter(Data(), 0)
+    stored = SplitRecord.model_validate_json(splitter.decide(given())[0].model_dump_json(exclude={"seen"}))
+    assert parts(splitter.owners(given(), stored)) == [[0, 6], [1, 3], [2, 4, 5]]
+
+
+@pytest.mark.parametrize("has_namesake", [False, True])
+def test_a_site_leaves_out_near_copies_of_training_images_and_tells_only_their_number(tmp_path, has_namesake):
+    film(tmp_path / "images/train", range(8), frames=range(4))
+    film(tmp_path / "images/test", range(6, 10), frames=range(4, 6))
+    data = Data(params={"root": str(tmp_path / "images")})
+    site = Site("clinic", site_data(data=data, private=tmp_path / "private"))
+    setting = Setting(experiment=experiment())
+    RunData(setting, "run", tmp_path / "one", site).begin()
+    records = SiteRecords(tmp_path / "private")
+    if has_namesake:
+        records.write("run", records.read("run").model_copy(update={"seen": {}}))
+    record, changes = RunData(setting, "run", tmp_path / "one", site).begin()
+    assert record is None and changes.model_dump() == {"new": 0, "not_tested": 4, "is_complete": True}
+    found = sides(RunData(setting, "run", tmp_path / "other", site).owners()[0])
+    tested = {path.stem.split("_")[0]: part for path, part in found.items() if path.parts[-3] == "test"}
+    assert tested == {"8": "test", "9": "test"}
+
+
+def test_the_frames_of_a_scene_are_on_one_side_and_stay_there_in_the_next_run(tmp_path):
+    scenes = film(tmp_path / "images", range(16))
+    splitter = Splitter(Data(params={"root": str(tmp_path / "images")}), 0)
+    images = splitter.with_copies(read_images(splitter.data, tmp_path), tmp_path)
+    before = sides(later_task(splitter, images))
+    assert len({(scenes[path], part) for path, part in before.items()}) == 16 and set(before.values()) == set(PARTS)
+    scenes |= film(tmp_path / "images", range(20), frames=[8])
+    later = replace(splitter, seed=1)
+    grown = later.with_copies(read_images(later.data, tmp_path), tmp_path)
+    after = sides(later.owners(grown, later.decide(grown, [splitter.decide(images)[0]])[0]))
+    assert before.items() < after.items() and len({(scenes[path], part) for path, part in after.items()}) == 20
+
+
+def test_a_mirrored_picture_is_a_near_copy_unless_it_has_a_group_or_another_class(tmp_path):
+    first = min(film(tmp_path / "images", range(40), frames=[0]))
+    with Image.open(first) as image:
+        image.transpose(Image.Transpose.FLIP_LEFT_RIGHT).save(first.with_stem("mirrored"))
+    images = with_copies(read_images(Data(params={"root": str(tmp_path / "images")}), tmp_path), tmp_path)
+    assert len(set(with_near_copies(images, tmp_path).copies)) == 40
+    for other in (replace(images, groups=images.contents), replace(images, labels=np.arange(41))):
+        assert len(set(with_near_copies(other, tmp_path).copies)) == 41
+
+
+def test_independent_pictures_are_no_near_copies(tmp_path):
+    images = with_copies(read_images(Data(params={"root": str(paint(tmp_path / "images"))}), tmp_path), tmp_path)
+    assert with_near_copies(images, tmp_path).copies == images.copies
+
+
+def test_with_privacy_the_side_of_an_image_depends_only_on_its_hash_and_the_secret(tmp_path):
+    scenes = film(tmp_path / "images", range(8))
+    splitter = Splitter(Data(params={"root": str(tmp_path / "images")}), 0, independent=True, secret=7)
+
+    def split(of: Splitter) -> dict[Path, str]:
+        return sides(later_task(of, of.with_copies(read_images(of.data, tmp_path), tmp_path)))
+
+    before = split(splitter)
+    assert before.keys() == scenes.keys() and len({(scenes[path], part) for path, part in before.items()}) > 8
+    assert split(replace(splitter, secret=8)) != before
+    for path in list(scenes)[::2]:
+        path.unlink()
+    film(tmp_path / "images", range(8, 12))
+    after = split(splitter)
+    assert all(after[path] == before[path] for path in list(scenes)[1::2])
