@@ -36,7 +36,7 @@ class Pooled(Icons):
         """Those of the chosen teams, without clients."""
         found, p = super().images(cache), self.params
         chosen = [team != p.without and p.only in ("", team) for team in found.clients]
-        return replace(found.take(np.flatnonzero(chosen)), clients=())
+        return replace(found.take(np.flatnonzero(chosen)), clients=(), is_pinned=False)
 
 
 PUBLIC: dict[str, Any] = {"name": "benchmarks.icon_owners:Pooled", "params": {"only": "lucide"}}

@@ -107,11 +107,13 @@ def test_the_frames_of_a_scene_are_on_one_side_and_stay_there_in_the_next_run(tm
     images = splitter.with_copies(read_images(splitter.data, tmp_path), tmp_path)
     before = sides(later_task(splitter, images))
     assert len({(scenes[path], part) for path, part in before.items()}) == 16 and set(before.values()) == set(PARTS)
-    scenes |= film(tmp_path / "images", range(20), frames=[8])
     later = replace(splitter, seed=1)
+    assert sides(later.owners(images, later.decide(images, [splitter.decide(images)[0]])[0])) == before
+    scenes |= film(tmp_path / "images", range(20), frames=[8])
     grown = later.with_copies(read_images(later.data, tmp_path), tmp_path)
     after = sides(later.owners(grown, later.decide(grown, [splitter.decide(images)[0]])[0]))
-    assert before.items() < after.items() and len({(scenes[path], part) for path, part in after.items()}) == 20
+    assert all(PARTS.index(after[path]) <= PARTS.index(part) for path, part in before.items()), "none enters the test"
+    assert len({(scenes[path], part) for path, part in after.items()}) == 20
 
 
 def test_a_mirrored_picture_is_a_near_copy_unless_it_has_a_group_or_another_class(tmp_path):

@@ -1,7 +1,7 @@
 """Icons by thirteen design teams: a data set that needs no download.
 
-It keeps the split of its published results: groups count only in each owner's stratified split, and copies are not
-looked for.
+With the teams as owners, it keeps the split of its published results: groups count only in each owner's stratified
+split, and copies are not looked for. A partition must know the groups, or it would spread a drawing over its owners.
 """
 
 import functools
@@ -58,7 +58,8 @@ class Icons(Plugin):
         )
         drawings = [(path.parent.name, *path.name.split("_")[:2]) for path in images.paths]
         groups = tuple(f"{team} {thing} {number}" for thing, team, number in drawings)
-        return replace(images, groups=groups, clients=images.clients if self.params.by_team else (), is_pinned=True)
+        by_team = self.params.by_team
+        return replace(images, groups=groups, clients=images.clients if by_team else (), is_pinned=by_team)
 
 
 @functools.cache
