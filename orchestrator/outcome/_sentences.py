@@ -66,10 +66,8 @@ def failures(report: Report) -> Iterator[str]:
 
 def _chance(report: Report, before: float, after: float, units: float) -> float:
     """About two standard errors of the difference."""
-    if report.ranking:
-        return sqrt(2) * (report.ranking.auc.high - after)
-    if report.retrieval:
-        return sqrt(2) * (report.retrieval.main.final["mean"].high - after)
+    if report.headline.score and report.headline.measure != "accuracy":
+        return sqrt(2) * (report.headline.score.high - after)
     if 0 < units < FEWEST_OF_OWNER:
         return 1.0
     return 2 * sqrt((before * (1 - before) + after * (1 - after)) / units) if units else _FAR

@@ -69,14 +69,14 @@ def _images(report: Report, started: StartedEvent, evaluations: Evaluations) -> 
     if started.site:
         lacking = report.early.lacks if report.early else ()
         sites = counted(len({*(started.experiment.get("sites") or ())} - {*lacking}), "site")
-        yield f"The run had the images of {sites}. All figures are those of the site {started.site}."
+        yield f"The run had the images of {sites}. All figures are those of the site {started.site!r}."
     if not splits:
         yield "No owner has described its images."
     elif any("train" not in split for split in splits.values()):
         yield f"Those of {owners}. The sites do not tell how many they have, or how they chose them."
     else:
         images = sum(split.get(part, 0) for split in splits.values() for part in ("train", "val", "test"))
-        yield f"{images:,} from {owners}."
+        yield f"{counted(images, 'image')} of {owners}."
         origins = label_origins(splits.values())
         yield origins.sentence() if origins else "How they were chosen is not on record."
         if report.cross_validated and report.version:

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 
 from rich.console import Console
 
-from quorate.infra.terminal.formatting import plain, print_lines, table, wrapped
+from quorate.infra.terminal.formatting import command_lines, plain, print_lines, table, wrapped
 from quorate.reports.document import Document, Rows, Section
 from quorate.reports.screen import HEIGHT, Step, screen
 
@@ -39,8 +39,8 @@ def print_sections(sections: Iterable[Section], console: Console) -> None:
 
 
 def print_advice(document: Document, console: Console) -> None:
-    """Print what to do next. Commands are not wrapped, so that they can be copied."""
-    commands = [f"  {command}" for command in document.commands]
+    """Print what to do next. A long command goes on after a backslash, so that it can be copied."""
+    commands = [line for command in document.commands for line in command_lines(f"  {command}", console.width)]
     if document.advice:
         print_lines(console, "\n".join(["", *_wrapped([document.advice], console.width), *commands]))
 

@@ -8,6 +8,8 @@ from typing import Literal
 from quorate.schemas.advice import Advice
 
 Row = Sequence[str]
+Role = Literal["lead", "worry", "answer", "background"]
+"""In the order in which a report has its sections."""
 
 
 @dataclass(frozen=True)
@@ -37,7 +39,7 @@ class Section:
 
     key: its anchor in the page, and the name of its figures there. table: one that is always open. details: tables
     that a page folds and a notebook leaves out. note: whole sentences that explain the figures, for pages and cards.
-    role: its place on a page. The worries stand in a box, below the first screen and what leads.
+    role: its place. A page has the worries in a box.
     """
 
     key: str
@@ -46,7 +48,7 @@ class Section:
     table: Rows | None = None
     details: Sequence[Rows] = ()
     note: str = ""
-    role: Literal["lead", "worry", "answer", "background"] = "answer"
+    role: Role = "answer"
 
     def __bool__(self) -> bool:
         return bool(self.sentences or self.table or self.details)

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from typing import get_args
 
 from quorate.infra.terminal.formatting import percent
 from quorate.orchestrator.outcome import summary
@@ -9,7 +10,7 @@ from quorate.orchestrator.outcome.absences import not_counting
 from quorate.reports import _circumstances, _classes, _owners, _sections, evaluation_document, short_report
 from quorate.reports._sections import TERMINAL, Room
 from quorate.reports.attachments import Attachment, ScoredModel
-from quorate.reports.document import Document, Fact, Rows, Section
+from quorate.reports.document import Document, Fact, Role, Rows, Section
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.measure import owner_scores
 from quorate.schemas.from_events.timeline import RunTimeline
@@ -47,7 +48,7 @@ def of_run(
         result=list(short_report.result(report, evaluations.method, later)),
         facts=list(_facts(report, later)),
         points=_circumstances.points(report, events, evaluations),
-        sections=list(filter(None, sections)),
+        sections=sorted(filter(None, sections), key=lambda section: get_args(Role).index(section.role)),
         remarks=list(short_report.remarks(report, evaluations.method)),
         answers=short_report.answers(report),
         worries=short_report.worries(report),

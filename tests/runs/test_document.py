@@ -127,6 +127,6 @@ def test_evaluate_never_advises_to_train_on_the_images_that_it_has_scored():
     wrong.rename(second / f"wrong-{wrong.name}")
     reading = ["--exclude", "*_mask.png", "--match", "path"]
     said = evaluated("r", "later", *reading, "--html", "page.html").stdout
-    (adapt,) = (shlex.split(line) for line in said.splitlines() if "quorate adapt" in line)
+    (adapt,) = (shlex.split(line) for line in said.replace("\\\n", "").splitlines() if "quorate adapt" in line)
     assert "later" not in adapt and shlex.join(reading) in shlex.join(adapt)
     assert "adapt MODEL IMAGES" not in Path("page.html").read_text()

@@ -225,4 +225,4 @@ def test_the_summary_says_how_long_a_start_that_needs_all_sites_has_waited_for_o
     report = sites.run(as_written("logistic", masks=True, rounds={"restart": False, "versions": 1})).report
     assert {pace.name: pace.start_s for pace in report.pace if pace.start_s} == {"south": pytest.approx(ENCODING_S)}
     assert report.hold is None
-    assert any(f"{ENCODING_S / 60:.0f} min for south" in line for line in short_report.result(report))
+    assert any(f"{ENCODING_S / 60:.0f} min for south" in line for line in short_report.answers(report))

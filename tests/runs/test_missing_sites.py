@@ -62,7 +62,7 @@ def cure() -> str:
 def test_a_site_that_goes_away_is_named_everywhere(sites: Federation, kind: str, base: int, sentence: str) -> None:
     finish(sites, Trouble("east", kind, base))
     card, notebook = model_card.write(told(*read_journal(RUN), version=3)), quorate.load("r")._repr_html_()
-    for text in (shown("report r"), shown("report r --verbose"), rendered().lower(), card, notebook):
+    for text in (shown("report r"), shown("report r --verbose"), rendered().lower(), card, notebook.lower()):
         assert text.count(sentence) == 1 and "not counting east" in text
     for text in (shown("runs"), shown("compare r")):
         assert f"r: {sentence}" in text and re.search(r"\*\d+\.\d", text)

@@ -53,7 +53,7 @@ def gauges(result, made):
 def test_epsilon_is_in_report_history_page_card_and_metrics(private):
     said, events = "epsilon 4.38 of 8 at delta 1e-05", read_journal(private.folder)
     assert [row["epsilon"] for row in private.history] == pytest.approx([0, 4.3772], abs=1e-4)
-    assert f"Privacy: {said}" in command("report", "private")
+    assert f"privacy: {said}" in " ".join(command("report", "private").split())
     assert said in private.report().read_text()
     facts = run_folder.read_run_adapter(private.folder).facts
     card = model_card.write(model_card.CardData(facts, private.details, events, None, 0))

@@ -13,6 +13,7 @@ from quorate.reports.screen import HEIGHT
 from quorate.schemas.scores._paired import Difference
 from quorate.schemas.scores._scored import Estimate
 from quorate.schemas.scores.benefit import Change, Question
+from quorate.schemas.scores.headline import bounds
 from tests.support.findings import FINDINGS, LOGISTIC, Hospitals, write_table
 from tests.support.format_runs import printed
 
@@ -56,13 +57,11 @@ def with_star(report, **changes):
 
 def test_the_summary_has_the_auc_in_place_of_the_accuracy_and_fits_a_screen(result):
     said, ranking = printed("report r"), result.details.ranking
-    figures = (ranking.auc.value, ranking.auc.low, ranking.auc.high, ranking.zero_shot)
-    headline = next(short_report.result(result.details))
-    assert re.findall(r"\d+\.\d", headline) == [
-        percent(value, "") for value in (*figures, result.details.scores.average_precision)
-    ]
-    assert all(percent(own.final) in said for own in ranking.owners.values())
-    assert percent(ranking.own_images.mean.before) in said and "counting the same" not in said
+    headline, words = next(short_report.result(result.details)), " ".join(said.split())
+    assert re.findall(r"\d+\.\d", headline) == [percent(value, "") for value in (ranking.auc.value, ranking.zero_shot)]
+    assert bounds(ranking.auc) in headline and percent(result.details.scores.average_precision) in words
+    assert all(percent(own.final) in words for own in ranking.owners.values())
+    assert f"{100 * ranking.own_images.mean.gain:+z.1f}" in words and "counting the same" not in words
     assert len(said.splitlines()) <= HEIGHT and max(map(len, said.splitlines())) <= 80
     assert "accuracy" not in (said + printed("report r --verbose")).lower()
 
@@ -91,7 +90,7 @@ def test_programs_get_the_auc_beside_the_accuracy(result, trained):
 
 def test_lists_notebooks_and_the_page_show_the_auc(result):
     for text in (printed("runs"), printed("compare r"), quorate.compare([result])._repr_html_()):
-        assert percent(owners_mean(result.details), "") in text
+        assert percent(result.auc, "") in text
     page = result.report(pictures=True).read_text()
     assert all(percent(result.auc) in text for text in (repr(result), result._repr_html_(), page))
     assert page.count('id="labels"') == 1 and 'id="classes"' not in page
@@ -129,7 +128,8 @@ def test_recall_at_one_half_and_the_accuracy_are_no_worry(result):
     classes = tuple(c.model_copy(update={"recall": 0.0}) for c in report.classes)
     changed = report.model_copy(update={"accuracy": worse, "classes": classes})
     assert short_report.worries(changed) == short_report.worries(report)
-    assert any("AUC 99.0 to 55.0" in w for w in short_report.worries(with_ranking(report, zero_shot=0.99, auc=CHANCE)))
+    fallen = report.headline.model_copy(update={"zero_shot": 0.99, "score": CHANCE})
+    assert any("AUC 99.0 to 55.0" in w for w in short_report.worries(report.model_copy(update={"headline": fallen})))
 
 
 def test_the_earlier_model_is_compared_by_auc_only(result):
@@ -153,7 +153,7 @@ def test_a_label_that_is_never_found_without_thresholds_comes_with_its_cure(tmp_
 
 def test_a_site_sees_its_own_auc_also_if_the_report_has_none(tmp_path, monkeypatch):
     report = Hospitals(tmp_path, COLUMNS, {name: {"per_class": False} for name in COLUMNS}, contrast=20).run().report
-    said = " ".join(short_report.result(report))
+    said = " ".join([*short_report.result(report), *short_report.remarks(report)])
     assert report.ranking is None and percent(report.accuracy.mean) in said and "The AUC needs" in said
     monkeypatch.chdir(tmp_path / "north")
     (row,) = json.loads(printed("runs --json"))

@@ -58,7 +58,7 @@ def test_random_labels_without_those_that_a_review_doubts_do_not_pass_unnoticed(
     ending = said("review", "mine.yaml", "--to", "looked", "--apply", "--saved", saved)
     counts = f"a review has left out {len(doubted)} of the images from which the test is drawn"
     assert ", after a review." in ending and f"Watch out: - the accuracy may be too high: {counts}" in ending
-    assert counts in said("report", "mine") and counts in said("report", "mine", "--verbose")[:250]
+    assert counts in said("report", "mine") and counts in said("report", "mine", "--verbose").partition("Owners")[0]
     said("report", "mine", "--html")
     assert counts in Path("mine.html").read_text().partition('class="worries"')[2].partition("</section>")[0]
     result = quorate.load("mine")
@@ -191,7 +191,7 @@ def test_the_card_has_the_counts_right_after_the_scores():
     review = {"tested": 8, "changed": 1, "left_out": 5}
     described = event("described", **DESCRIBED.facts, tests={"": {"classes": [], "review": review}})
     card = model_card.write(told(described, event("evaluated", "a", 1, accuracy=1.0, examples=4)))
-    scores, after, *_ = card.partition("## Accuracy")[2].split("\n## ")
+    scores, after, *_ = card.split("\n## ")
     assert "after a review" in scores and "changed the labels of 1 of 8 tested images, and left out 5 of the" in after
 
 

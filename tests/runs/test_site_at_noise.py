@@ -76,7 +76,7 @@ def test_no_output_of_the_coordinator_shows_a_count_of_images(tmp_path, monkeypa
     card = model_card.write(model_card.CardData(facts, outcome.report, outcome.events, None, 1))
     assert re.findall(r"\b0 images|no test image|only east", " ".join([*said, card])) == []
     assert AT_NOISE[1].what in card and DISCLOSURES[0].what not in card
-    assert re.search(r"\| east \|[^|]*\| – \| – \| – \|", card)
+    assert re.search(r"\| east \| – \| – \| – \|", card)
     assert [row["images"] for row in quorate.load("r").clients] == [None] * 3
 
 

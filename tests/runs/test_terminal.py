@@ -63,7 +63,7 @@ def test_a_gain_on_very_few_test_images_is_unclear_and_has_no_huge_margin(type_:
     assert_short(type_("run toy.yaml --set use_all_labels=false"))
     everything = type_("report toy --verbose")
     assert ", unclear" in everything.text and everything.words.count("too few images to tell") == 1
-    assert all(float(margin) < 50 for margin in re.findall(r"± (\S+?)\)?(?:\s|,|$)", everything.text)), everything
+    assert all(float(margin) < 50 for margin in re.findall(r"± (\S+?)[).,]*(?:\s|$)", everything.text)), everything
 
 
 @pytest.mark.slow

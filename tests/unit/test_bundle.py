@@ -326,7 +326,7 @@ def test_a_clients_own_model_is_exported_and_as_accurate_as_the_report_says(
     alone: Path, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{folder / 'alone' / 'blobs'}")
-    which, included = exporting.export(str(alone), tmp_path / "made").splitlines()
+    which, included = exporting.export(str(alone), tmp_path / "made", group="all").splitlines()
     assert "untrained" in which and included == model_card.PERSONAL_INCLUDED
     assert {p.name for p in (tmp_path / "made" / "clients").iterdir()} == {"flat-0", "noisy-0"}
     asked = experiment(folder / "images")
@@ -352,7 +352,7 @@ def test_two_clients_models_differ_and_everybody_elses_is_version_0(
     alone: Path, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{folder / 'alone' / 'blobs'}")
-    exporting.export(str(alone), tmp_path / "made")
+    exporting.export(str(alone), tmp_path / "made", group="all")
     clients = [tmp_path / "made" / "clients" / name / "adapter.safetensors" for name in ("flat-0", "noisy-0")]
     first, second = (read_adapter(path) for path in clients)
     assert set(first.tensors) == {"private.weight", "private.bias"} and first.facts.client == "flat-0"
@@ -378,7 +378,7 @@ def test_where_the_clients_own_models_do_not_lie_it_is_said(
     asked = experiment(folder / "images", method={"name": "local_only"}, rounds=ROUNDS, seed=1)
     embedded.run(asked, tmp_path, name=name)  # under the same name too it is another run
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{tmp_path / 'blobs'}")
-    exporting.export(str(alone), tmp_path / "made")
+    exporting.export(str(alone), tmp_path / "made", group="all")
     assert model_card.PERSONAL_MISSING in (tmp_path / "made" / "README.md").read_text()
     assert not (tmp_path / "made" / "clients").exists()
 

@@ -165,12 +165,14 @@ def write(card: CardData) -> str:
     card = replace(card, facts=facts, report=report, events=events)
     evaluations, document = Evaluations(card.events), _document(card)
     held_out = (evaluations.held_out - {CENTRAL_TEST}) & evaluations.known_at(facts.version).keys()
+    urgent = [section for section in document.sections if section.role in ("lead", "worry")]
     paragraphs = [
         *_head(card),
         *as_markdown.first_screen(document),
+        *as_markdown.sections(urgent),
         *_use(card, has_held_out=bool(held_out)),
         *card.in_other_libraries,
-        *as_markdown.sections(document.sections),
+        *as_markdown.sections(document.sections[len(urgent) :]),
         *earlier_runs(card.events),
         *_card_limits.section(
             card.facts,
