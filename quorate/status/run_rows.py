@@ -25,7 +25,7 @@ from quorate.schemas.from_events.version_scores import VersionScores
 from quorate.schemas.scores.headline import Headline
 from quorate.schemas.waiting import COORDINATOR, WaitingEvent, held_model
 
-HEAD = ("run", "status", "version", "last", "score", "images", "worst", "")
+HEAD = ("run", "status", "version", "last", "score", "images", "")
 _NO_SCORE = Headline()
 
 
@@ -85,15 +85,15 @@ def cells(row: Row) -> tuple[str, ...]:
     return run.run, run.status, version, formatting.ago(run.last), *_score_cells(row), row.remark
 
 
-def _score_cells(row: Row) -> tuple[str, str, str]:
+def _score_cells(row: Row) -> tuple[str, str]:
     headline = row.headline
     if headline.score is None:
-        return "–", "–", "–"
+        return "–", "–"
     version = "" if row.scored_version is None else f"v{row.scored_version}: "
     measure = "" if headline.measure == "accuracy" else f"{headline.measure} "
     mark = "*" if row.is_partial else ""
     images = f"{'about ' if headline.is_noisy else ''}{headline.images:,}"
-    return f"{version}{measure}{mark}{headline.cell}", images, mark + formatting.percent(row.worst)
+    return f"{version}{measure}{mark}{headline.cell}", images
 
 
 def scores_as_json(row: Row) -> dict[str, object]:
@@ -120,7 +120,7 @@ def score_notes(rows: list[Row]) -> Iterator[str]:
     """The lines that explain the scores."""
     measures = {row.headline.measure for row in rows if row.headline.score}
     if measures:
-        yield "score: on all test images, with its 95 % interval; worst: the lowest of an owner"
+        yield "score: on all test images, with its 95 % interval"
     if any(row.is_partial for row in rows):
         yield "* of fewer owners"
     if "recall" in measures:

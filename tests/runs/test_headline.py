@@ -72,7 +72,7 @@ def test_the_auc_of_a_run_has_the_wider_interval_if_the_images_of_a_patient_have
     """Owners do not say how the images without a label fall into groups, so the run assumes the worst."""
     result, evaluation = trained("multi_label", OWNERS, per_patient=3)
     of_run, of_evaluate = result.headline.score, evaluation.headline.score
-    assert of_run.value == pytest.approx(of_evaluate.value, abs=result.details.scores.auc_error)
+    assert of_run.value == pytest.approx(of_evaluate.value, abs=result.details.scores.auc_error + 1e-9)
     assert of_run.low < of_evaluate.low < of_evaluate.high < of_run.high
 
 

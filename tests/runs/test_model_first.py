@@ -120,7 +120,8 @@ def test_the_model_and_its_scores_do_not_wait_for_a_slow_sites_own_model(
     outcome = federation.watched(rounds)
     (told,), (end,), report = federation.events("delivered"), federation.events("finished"), outcome.report
     assert end.at - told.at >= FITTING_S and told.version == report.version
-    assert told.facts == {"measure": "accuracy", "mean": report.accuracy.mean, "worst": report.accuracy.worst}
+    of_owners = {"measure": "accuracy", "mean": report.accuracy.mean, "worst": report.accuracy.worst}
+    assert told.facts == of_owners | {"headline": report.headline.model_dump(mode="json")}
     assert report.benefit.clients.keys() == set(SITES) and not report.warnings
 
     adapter = federation.delivered.adapter()

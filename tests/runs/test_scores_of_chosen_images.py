@@ -95,7 +95,7 @@ def test_an_own_model_learns_from_chosen_images_and_never_validates_on_them(chan
 def test_the_score_of_a_few_random_images_comes_with_its_count_and_interval():
     labelled("a/north", [row._replace(shows="") for row in with_wrong_labels()])
     overall = run(**FOLDS, rounds={"versions": 1}).details.overall
-    assert f"{overall.right} of 12" in command("report", "r")
+    assert f"{100 * overall.right / 12:.1f} % on 12 test images" in " ".join(command("report", "r").split())
 
 
 @pytest.mark.slow
@@ -180,7 +180,7 @@ def test_the_commands_for_a_finished_model_score_only_random_images():
     assert "24 of the 120" in command("check", "r.yaml")
     result = run("r", "tiny", **FOLDS)
     command("export", "r", "--to", "exported")
-    assert "except 96" in Path("exported/README.md").read_text()
+    assert "A model chose 96" in Path("exported/README.md").read_text()
     table = labelled("new", with_wrong_labels(100))
     evaluation = quorate.evaluate(result, "new")
     assert evaluation.scores.images == 20 and sum("selection" in note for note in evaluation.notes) == 1

@@ -16,6 +16,8 @@ from quorate.orchestrator.service.spool import Progress, Service, Spool, Submiss
 from quorate.orchestrator.service.supervisor import FIRST_S, LONGEST_S, MAX_CRASHES, OUTAGE, Supervisor
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.run_records import Event
+from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.intervals import share_of
 from tests.support.embedded import stopped
 from tests.support.hospitals import BACKBONE, SITES, federated
 from tests.support.small_runs import small
@@ -138,10 +140,12 @@ def test_runs_and_watch_show_a_pause_and_ctrl_c_only_detaches(spool, monkeypatch
     (job,) = submitted(spool, "r")
     facts = {"who": ["south (no answer)"], "more": 0, "left_s": 9.0, "paused": True}
     waiting = Event(event="waiting", at=0, wall=0, version=2, facts=facts)
-    job.set_progress(Progress(experiment=federated(), versions=3, version=2, mean=0.5, worst=0.25, waiting=waiting))
+    scores = {"headline": Headline(score=share_of(0.5, 20), images=20), "mean": 0.4, "worst": 0.25}
+    job.set_progress(Progress(experiment=federated(), versions=3, version=2, waiting=waiting, **scores))
     with job.as_loop():
         words = set(command("runs").stdout.split())
-        assert {"paused", "2/3", "50.0", "25.0", "south"} <= words and "running" not in words
+        assert {"paused", "2/3", "50.0", "20", "south"} <= words and "running" not in words
+        assert (listed()["r"]["scores"]["mean"], listed()["r"]["scores"]["worst"]) == (0.4, 0.25)
         assert listed()["r"]["status"] == "paused"
 
     def interrupt(seconds):

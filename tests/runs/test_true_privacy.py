@@ -249,6 +249,7 @@ def bare_percentages(text):
     text = re.sub(r"<table.*?</table>", lambda found: "" if "weight" in found[0] else found[0], text, flags=re.DOTALL)
     text = re.sub(r"<style.*?</style>|<svg.*?</svg>|<[^>]*>", " ", text, flags=re.DOTALL)
     headline = r"about \d+ % (on about \d+ test images \(95 % interval |\()\d+ to \d+\)"
+    headline += r"|about \d+ % 95 % interval \d+ to \d+"
     others = r"(about \d+ % \()?\d+ to \d+ %|95 % interval|(wasted|asked for,) [\d.]+ %"
     text = re.sub(f"{headline}|{others}", "", " ".join(text.split()))
     return re.findall(r".{,30}\d ?%", text)

@@ -122,7 +122,7 @@ def test_a_failed_run_is_listed_with_its_name_and_told_with_the_round_that_faile
     hopeless = Experiment.model_validate(experiment.model_dump(mode="json") | changes)
     run_folder.save(run(hopeless, here), hopeless)
     Console(width=80).print(runs._table([runs._row(archive(here), Spool(), "r", [], is_stored=True)]))
-    assert re.search(r"^r +failed +0/4 .*version 1 of run r got 0 updat.*…$", capsys.readouterr().out, re.MULTILINE)
+    assert re.search(r"^r +failed +0/4 .*version 1 of run r got 0.*…$", capsys.readouterr().out, re.MULTILINE)
     told = archive(here).timeline("r")
     assert told.open is not None and {g.reason for g in told.open.lost} == {
         "did not finish within the deadline of 30 s (rounds.deadline_s)"
