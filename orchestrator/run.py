@@ -29,7 +29,7 @@ from quorate.orchestrator.experiment.loader import normalised
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.monitoring.broadcast import Broadcast
 from quorate.orchestrator.outcome import summary
-from quorate.orchestrator.outcome.exchanged_labels import refuse_exchanged_labels
+from quorate.orchestrator.outcome.exchanged_labels import refuse_exchanges
 from quorate.orchestrator.storage import clearing, keys, more_versions, personal_models
 from quorate.orchestrator.storage.cleanup import sweep
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits, put_once
@@ -313,7 +313,7 @@ def _run_to_end(
         loop.run_to_end()
         if loop.rounds:
             loop.rounds.refinement.warn_of_failures()
-            refuse_exchanged_labels(plan, commits, loop.journal.events)
+            refuse_exchanges(plan.method, commits, loop.journal.events)
         if stop := loop.state.stop:
             ending = Ending("finished", stop.words, cause=stop.code)
     except (RunFailed, KeyHolderUnavailable) as e:

@@ -34,18 +34,18 @@ VALIDATION_IMAGES = "validation_examples"
 class Headline(Frozen):
     """The score over all test images, with their number and a 95 % interval. Shares are 0 to 1."""
 
-    measure: Measure = Field("accuracy", description="the mean AUC with several labels, the mean recall with captions")
-    score: Estimate | None = Field(None, description="null if none is stated")
-    images: NonNegativeInt = Field(0, description="number of test images")
-    units: float = Field(0.0, ge=0, description="how many independent images they are worth")
-    zero_shot: float | None = Field(None, description="the score without training, on the same images")
+    measure: Measure = Field(default="accuracy", description="AUC with several labels, recall with captions")
+    score: Estimate | None = Field(default=None, description="null if none is stated")
+    images: NonNegativeInt = Field(default=0, description="number of test images")
+    units: float = Field(default=0.0, ge=0, description="how many independent images they are worth")
+    zero_shot: float | None = Field(default=None, description="the score without training, on the same images")
     is_noisy: bool = Field(
-        False, description="all figures come from noisy counts, in which a private group counts once"
+        default=False, description="all figures come from noisy counts, in which a private group counts once"
     )
     noise: float = Field(
-        0.0, ge=0, exclude_if=operator.not_, description="variance of the noisy count of right answers"
+        default=0.0, ge=0, exclude_if=operator.not_, description="variance of the noisy count of right answers"
     )
-    unstated: Unstated | None = Field(None, description="why `score` is null")
+    unstated: Unstated | None = Field(default=None, description="why `score` is null")
 
     @property
     def value(self) -> float | None:
