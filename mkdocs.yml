@@ -20,6 +20,7 @@ nav:
       - reference/python.md
       - reference/experiment.md
       - reference/data-keys.md
+      - reference/label-table.md
       - reference/images.md
       - reference/data-sets.md
       - reference/combinations.md
