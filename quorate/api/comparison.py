@@ -83,7 +83,7 @@ def _table(rows: Rows) -> str:
 
 
 def _run_row(run: ComparedRun, name: str) -> Row:
-    row = _renamed(run.model_dump(exclude=set(TESTS))) | {"name": name}
+    row = _renamed(run.model_dump(exclude=set[str](TESTS))) | {"name": name}
     for test in TESTS:
         if (found := getattr(run, test)) and (score := found.score):
             row |= {test: score.value, f"{test}_low": score.low, f"{test}_high": score.high}

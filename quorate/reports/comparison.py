@@ -262,7 +262,7 @@ def _names(settings: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
     by_method: dict[str, list[str]] = {}
     for letter, own in settings.items():
         by_method.setdefault(own["method.name"].rpartition(":")[2].partition(".")[0], []).append(letter)
-    names = {}
+    names: dict[str, str] = {}
     for method, letters in by_method.items():
         rivals = [settings[letter] for letter in letters]
         told = [" ".join([method, *_assignments(_differing(own, rivals))]) for own in rivals]

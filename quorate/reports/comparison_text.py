@@ -25,8 +25,9 @@ IN_EVERY_LINE = ("method.name", "codec.name", "rounds.quorum", "rounds.in_flight
 
 def print_comparison(result: Comparison, console: Console) -> None:
     """Print the result, the tables, the settings of the groups, and the notes."""
-    blocks = ["\n".join(verdicts(result)), *tables(result), "\n".join(map(group_line, result.groups))]
-    for number, block in enumerate(filter(None, [*blocks, "\n".join(result.notes)])):
+    settings = "\n".join(map(group_line, result.groups))
+    blocks: list[str | Rows] = ["\n".join(verdicts(result)), *tables(result), settings, "\n".join(result.notes)]
+    for number, block in enumerate(filter(None, blocks)):
         if number:
             print_lines(console, "")
         print_lines(console, block if isinstance(block, str) else block.title, wrap=True)
@@ -41,8 +42,8 @@ def verdicts(result: Comparison) -> list[str]:
     test = result.tests[0]
     scored = [group for group in result.groups if test in group.estimates]
     said = [_verdict(result, group, test) for group in scored if group is not result.groups[0]]
-    seeds = [found.estimates[test].seeds for found in (*scored, *result.differences) if test in found.estimates]
-    if min(seeds) == 1:
+    shown = (found for group in scored for found in (group.estimates[test], result.difference(group, test)))
+    if any(found and found.seeds == 1 for found in shown):
         return [*said, "An interval of one seed covers only the test images. Another seed may score outside it."]
     return [*said, "The intervals cover the seeds and the test images."]
 

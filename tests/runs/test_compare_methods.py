@@ -15,10 +15,12 @@ from quorate.orchestrator.experiment.preflight import read_owners
 from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports.comparison_files import FILES
+from quorate.reports.html.comparison_page import curves_of
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.totals import Totals
 from tests.support.api_experiments import TOY
+from tests.support.scenes import draw_scenes, scenes_experiment
 from tests.support.site_federation import command
 from tests.support.toys import paint
 
@@ -241,6 +243,22 @@ def test_the_files_have_the_tables_and_curves_of_both_tests():
     assert b"/FontFile2" in Path("results/curves.pdf").read_bytes(), "the names are text in a real font"
     page = Path("results/comparison.html").read_text()
     assert page.index("<table") < page.index("Note:") < page.index("<svg")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("objective", "measure"), [("multi_label", "AUC"), ("captions", "recall")])
+def test_several_labels_and_captions_are_compared_by_their_own_measure(objective, measure):
+    experiment = scenes_experiment(draw_scenes(Path.cwd(), 96), objective, versions=2)
+    changes = {"evaluate": {"alone": False}, "verbose": False}
+    found = quorate.compare(experiment, methods=["zero_shot", "fedavg"], seeds=1, **changes)
+    found.save("results")
+    rows = list(csv.DictReader(Path("results/table.csv").read_text().splitlines()))
+    headlines = [quorate.load(row["run"]).details.headline for row in found.runs]
+    assert [(row["measure"], float(row["score"])) for row in rows] == [
+        (measure, pytest.approx(headline.value, abs=1e-6)) for headline in headlines
+    ]
+    curves = curves_of(found._found, found._journals)
+    assert next(iter(curves.values()))[found.runs[1]["run"]][2] == headlines[1].value
 
 
 def test_a_folder_that_cannot_be_made_is_refused_before_the_first_run(launched):

@@ -1,30 +1,24 @@
 """Runs side by side: which belong together, what their intervals are, and what is no evidence. Numbers derived here."""
 
-import io
 import math
 from typing import Any
 
 import pytest
-from rich.console import Console
 
 from quorate.cli.multi_seed import MAX_SEEDS, parse_seeds
 from quorate.orchestrator.outcome.confidence_intervals import mean_interval
 from quorate.reports.comparison import compare, round_mode
-from quorate.reports.comparison_text import print_comparison
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events._image_sets import digests
-from quorate.schemas.from_events.comparison import Comparison, Estimate
+from quorate.schemas.from_events.comparison import Estimate
 from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import Event
 from quorate.schemas.splits import SplitRecord
+from tests.support.comparisons import event, shown
 from tests.support.toys import experiment
 
 T = {1: 12.706, 4: 2.776}
 """Student's t, two-sided 95 %, by degrees of freedom: from a printed table."""
-
-
-def event(name: str, at: float, version: int, client: str | None = None, /, **facts: Any) -> Event:
-    return Event(event=name, at=at, wall=at, version=version, client=client, facts=facts)
 
 
 def journal(
@@ -52,12 +46,6 @@ def journal(
         event("evaluated", 7.0, 1, "sketch", accuracy=0.25),
         *([event("finished", 8.0, 1, status=status, reason="")] if status != "unfinished" else []),
     ]
-
-
-def shown(found: Comparison, width: int = 80) -> list[str]:
-    out = io.StringIO()
-    print_comparison(found, Console(file=out, width=width))
-    return [line.rstrip() for line in out.getvalue().splitlines()]
 
 
 # --- intervals

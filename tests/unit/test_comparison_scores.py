@@ -13,7 +13,7 @@ from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events._image_sets import digests
 from quorate.schemas.scores.intervals import wilson
 from quorate.schemas.splits import SplitRecord
-from tests.unit.test_comparison import event, shown
+from tests.support.comparisons import event, shown
 
 T2 = 4.303
 """Student's t, two-sided 95 %, with two degrees of freedom."""

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from itertools import cycle, islice, product
 from statistics import fmean
-from typing import Literal
+from typing import Any, Literal
 
 import matplotlib
 from markupsafe import Markup
@@ -59,7 +59,7 @@ def figure(comparison: Comparison, curves: Curves, kind: Literal["png", "pdf"]) 
     """The file of a figure with a plot for each test. The text of a PDF stays text."""
     titles = [IMAGES[test] for test in comparison.tests] or [IMAGES["headline"]]
     names = [plain(group.name) for group in comparison.groups]
-    style = {"pdf.fonttype": 42, "font.family": list(fonts.families(frozenset("".join(names)))[0])}
+    style: dict[Any, Any] = {"pdf.fonttype": 42, "font.family": list(fonts.families(frozenset("".join(names)))[0])}
     out = io.BytesIO()
     with matplotlib.rc_context(STYLE | style), warnings.catch_warnings():
         warnings.filterwarnings("ignore", message="Glyph")  # no font of this machine has that letter
