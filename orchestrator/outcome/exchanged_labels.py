@@ -6,7 +6,7 @@ It reads only the scores that the owners have sent anyway. A site that adds nois
 from collections.abc import Iterable
 
 from quorate.infra.terminal.formatting import listed
-from quorate.orchestrator.experiment.plan import Plan
+from quorate.learning.method import Method
 from quorate.orchestrator.outcome._contradictions import exchanges
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import LabelsExchanged
@@ -17,14 +17,14 @@ from quorate.schemas.scores._trust import Contradiction
 MOST_NAMED = 8
 
 
-def refuse_exchanged_labels(plan: Plan, commits: Commits, pending: Iterable[Event]) -> None:
+def refuse_exchanges(method: Method, commits: Commits, pending: Iterable[Event]) -> None:
     """Raise LabelsExchanged if the scores of the last version show it. pending: the events since the last commit."""
-    if not plan.versions or plan.method.has_personal_models or plan.method.traits.groups:
+    if method.has_personal_models or method.traits.groups:
         return
     events = [*commits.journal(), *pending]
     evaluations = Evaluations(events)
     senders = {event.client for event in events if event.event in ("accepted", "late")}
-    trained = [owner for owner in evaluations.clients if owner in senders or (senders and plan.method.traits.pools)]
+    trained = [owner for owner in evaluations.clients if owner in senders or (senders and method.traits.pools)]
     version = max((event.version for event in events if event.event == "closed"), default=0)
     if found := exchanges(evaluations, version, trained):
         hint = "compare a few of these images and correct the labels; if both sides are right, use the method licfl"

@@ -176,6 +176,7 @@ def test_all_commands_and_the_card_describe_the_model_alike_and_their_advice_wor
     assert said in on_one_line(done(f"export {model} --to {method}-export").stdout)
     card = Path(f"{method}-export/README.md").read_text().partition("## Use")[0]
     assert description[1:] in card.replace("*", "")
+    assert ("the joint model has" in card.lower()) == (method == "logistic")
     exported = note(done(f"predict {method}-export {images} --verbose --variant {shared(method)}").stderr)
     assert f"this is {exported}".startswith(description)
     assert ("--owner" in said) == (method != "feddf")
@@ -266,6 +267,13 @@ def test_an_export_needs_a_choice_only_if_it_has_the_models_of_the_owners(method
     export = quorate.load(ran(method).name, variant=shared(method)).export(f"{method}-chosen")
     ended = command("predict", str(export), "images/east/test")
     assert isinstance(ended.exception, ModelNotChosen) == has_owners and bool(ended.stdout) != has_owners
+
+
+@pytest.mark.parametrize("is_refitted", [True, False])
+def test_a_model_that_was_refitted_after_its_test_says_so(is_refitted):
+    asked = {"data": {"params": {"root": "painted"}, "partition": "by_domain"}, "model": "tiny", "method": "logistic"}
+    result = quorate.run(asked, use_all_labels=is_refitted, evaluate={"alone": False}, verbose=False)
+    assert ("refitted" in done(f"predict {result.name} images/east/test").stderr) == is_refitted
 
 
 def test_a_damaged_description_in_an_export_is_left_out():

@@ -14,7 +14,8 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.workers.governance import kept_results
 from quorate.workers.governance.kept_results import KeptResults
-from tests.support.site_federation import TOY, Federation, command, ledger_of
+from tests.support.site_federation import DOMAINS, TOY, Federation, command, ledger_of
+from tests.support.toys import paint
 
 IMAGE = "images/flat/green/001.png"
 ADAPTERS = {"gates": {"adapter": "gate", "clients": ["south"]}, "heads": {"adapter": "linear", "clients": ["north"]}}
@@ -107,12 +108,24 @@ def test_a_site_knows_its_own_scores_also_those_that_it_withheld_and_nobody_else
 
 
 @pytest.mark.slow
+def test_a_small_site_is_told_that_the_coordinators_model_has_the_flag_that_its_copy_lacks(tmp_path, monkeypatch):
+    for site, domain in DOMAINS.items():
+        paint(tmp_path / site / "images", domains=(domain,), per_class=15)
+    outcome = Federation(tmp_path).run(method={"name": "logistic"}, use_all_labels=False)
+    monkeypatch.chdir(tmp_path / "north")
+    assert predicted(saved(outcome, tmp_path / "runs"))["images"][0]["unfamiliar"] is not None
+    said = command("predict", "r", IMAGE, "--plugin", TOY, "--verbose").stderr
+    (note,) = (line for line in said.splitlines() if "no flag" in line)
+    assert "coordinator" in note and "export" in note and "new logistic run" not in note
+
+
+@pytest.mark.slow
 def test_a_site_exports_with_its_own_figures_only(federation):
     federation.run(model={"backbone": {"name": "tiny"}}, method={"name": "logistic"}, evaluate={"personal": True})
     said = command("export", "r", "--to", "own", "--owner", "north")
     assert said.exit_code == 0, said.exception
     card = Path("own/README.md").read_text()
-    assert "of 2 sites" in card and "figures are those of the site `north`" in card and "south" not in card
+    assert "of 2 sites" in card and "figures are those of the site 'north'" in card and "south" not in card
     assert "are exact" not in card + said.stdout
     assert predicted("own")["sha256"] == predicted("r", "--owner", "north")["sha256"]
 

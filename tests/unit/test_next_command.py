@@ -13,6 +13,8 @@ from quorate.schemas.method_profile import profile_of
 from quorate.schemas.report import Accuracies, Report
 from quorate.schemas.scores._trust import Contradiction, CopyCounts, NearCopies, Trust
 from quorate.schemas.scores.benefit import Benefit, Gain
+from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.intervals import share_of
 from quorate.use.client_model import has_personal_models
 
 
@@ -77,14 +79,17 @@ def test_scores_of_personal_models_are_named_so_and_the_steps_take_such_a_model(
     gain = Gain(zero_shot=0.5, alone=0.75, joint=0.5, gain=-0.25, margin=0.125)
     report = _report("r", Benefit(mean=gain, clients={"ann": gain, "bob": gain}))
     report = report.model_copy(update={"accuracy": Accuracies(final={"ann": 0.5, "bob": 0.5})})
-    said = "\n".join(short_report.lines(report, [], 80, method=method))
-    assert said.startswith("Result: the personal models have an") and "alone personal" in said and "joint" not in said
+    report = report.model_copy(update={"headline": Headline(score=share_of(0.5, 1000), images=1000, units=1000)})
+    said = "\n".join(short_report.result(report, method))
+    assert said.startswith("Result: the personal models have an") and "joint" not in said
     uses = {"quorate evaluate r NEW_IMAGES", "quorate serve r", "quorate predict r NEW_IMAGES"}
     assert {f"{use} --owner ann" for use in uses} < set(_commands(report, method={"name": method}))
     assert uses < set(_commands(report, method={"name": "fedavg"}))
     at_sites = set(_commands(report, method={"name": method}, sites=["north"]))
     assert "quorate predict r NEW_IMAGES --owner OWNER" in at_sites and "--owner ann" not in str(at_sites)
-    assert uses & at_sites == (uses if method == "perada" else set()), "the shared model of local_only is untrained"
+    shared = {f"{use} --variant all" for use in uses}
+    assert not uses & at_sites
+    assert shared & at_sites == (shared if method == "perada" else set()), "the shared model of local_only is untrained"
 
 
 def test_reports_know_all_methods_that_train_personal_models() -> None:
