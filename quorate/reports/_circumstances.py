@@ -123,10 +123,11 @@ def protection(report: Report, started: StartedEvent) -> Iterator[str]:
     """Yield what has left the owners, what hid it, and what each site had demanded."""
     experiment = started.experiment
     is_masked, has_noise = experiment.get("secure_aggregation"), experiment.get("privacy")
+    levels = about_levels(experiment, report.levels, _MOST_SITES) if report.version else ""
     if not experiment:
         yield _UNKNOWN
     elif not experiment.get("sites"):
-        yield "One machine held all images."
+        yield from [] if levels else ["This was a simulation."]
     elif "://" in str(experiment.get("method", {}).get("params")):
         yield "The sites sent their images to the services that the method names."
     else:
@@ -140,8 +141,7 @@ def protection(report: Report, started: StartedEvent) -> Iterator[str]:
         yield "Masks let the coordinator see only sums over several owners."
     elif experiment.get("sites") and not has_noise:
         yield "No masks or noise hid these, so they can show the coordinator whether an image was used, and its label."
-    if report.version:
-        yield from filter(None, [about_levels(experiment, report.levels, _MOST_SITES)])
+    yield from filter(None, [levels])
 
 
 def _newcomers(started: StartedEvent, earlier: ContinuedEvent) -> Iterator[str]:

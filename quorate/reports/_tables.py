@@ -108,7 +108,7 @@ def change(report: Report, most: int) -> Iterator[Rows]:
 def first_rows(rows: Sequence[Row], most: int) -> list[Row]:
     """The first rows in the order of their names, and how many more there are."""
     more = [(f"{len(rows) - most:,} more", *[""] * (len(rows[0]) - 1))] if len(rows) > most else []
-    return [*sorted(rows[:most]), *more]
+    return [*sorted(rows[:most], key=tuple), *more]
 
 
 def _column(report: Report) -> str:

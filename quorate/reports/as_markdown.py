@@ -10,6 +10,7 @@ from quorate.reports.document import Document, Rows, Section, capital
 def first_screen(document: Document) -> Iterator[str]:
     """The result in bold, the points and the remarks."""
     answer, *others = map(text, document.result)
+    yield from filter(None, [text(document.caveat)])
     yield f"**{answer}**"
     yield from others
     yield "\n".join(f"- **{text(point.label)}** {text(point.text)}" for point in document.points)

@@ -77,6 +77,7 @@ class Document:
 
     result: whole sentences, the answer first. remarks: further ones, which follow the first screen.
     answers, worries: what the short text tells in place of the sections.
+    caveat: a sentence that the reader must know before the result.
     advice: a sentence on what to do next, which the commands carry out.
     """
 
@@ -88,13 +89,14 @@ class Document:
     remarks: Sequence[str] = ()
     answers: Sequence[str] = ()
     worries: Sequence[str] = ()
+    caveat: str = ""
     advice: str = ""
     commands: Sequence[str] = ()
 
     @property
     def first_screen(self) -> list[str]:
-        """The result and the points, as paragraphs."""
-        return [*self.result, *(f"{point.label} {point.text}" for point in self.points)]
+        """The caveat, the result and the points, as paragraphs."""
+        return [*filter(None, [self.caveat]), *self.result, *(f"{point.label} {point.text}" for point in self.points)]
 
 
 def capital(text: str) -> str:

@@ -34,7 +34,7 @@ def of_run(
     model: the one that the document is about; by default the run's joint model.
     """
     evaluations = Evaluations(events)
-    model = model or ScoredModel(sha256=report.adapter_sha256)
+    model = model or ScoredModel(sha256=report.adapter_sha256, whose="")
     later = next((one for one in attached if one.model == model and one.is_unseen), None)
     sections = [
         *_attached(attached, model, later, room),
@@ -46,6 +46,7 @@ def of_run(
     return Document(
         title=report.run,
         result=list(short_report.result(report, evaluations.method, later)),
+        caveat=short_report.caveat(report, later),
         facts=list(_facts(report, later)),
         points=_circumstances.points(report, events, evaluations),
         sections=sorted(filter(None, sections), key=lambda section: get_args(Role).index(section.role)),

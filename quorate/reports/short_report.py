@@ -45,14 +45,18 @@ def result(report: Report, method: str = "", later: Attachment | None = None) ->
         yield from [f"Reason: {report.reason}"] if report.reason else []
         yield from [f"At that point, {own}."] if report.headline.score else []
     else:
-        more = more_labels(later.evaluation.headline) if later else lacking(report)
-        answer = _later_score(later) if later else own
-        yield f"Result: {more.finding}. {sentence(answer)}" if more else f"Result: {answer}."
+        yield f"Result: {_later_score(later) if later else own}."
         yield from [_origin(later), f"In the run's own test, {own}."] if later else []
     if report.headline.unstated != "near_copies":
         yield from _mean_over_owners(report)
     yield from central_test(report, method)
     yield from _held_out(report, _model_of_held_out(report, method))
+
+
+def caveat(report: Report, later: Attachment | None = None) -> str:
+    """That the leading test is too small, and what it lacks; empty if it is large enough."""
+    more = more_labels(later.evaluation.headline) if later else lacking(report)
+    return sentence(more.finding) if more and report.status == "finished" else ""
 
 
 def remarks(report: Report, method: str = "") -> Iterator[str]:

@@ -49,7 +49,7 @@ def test_a_finished_run_says_what_it_did(expected: Any) -> None:
     assert result.details.reliability.error_rate == 0.2
     listed = {run["run"]: (run["status"], run["version"]) for run in json.loads(command("runs", "--json"))}
     assert listed == {"finished": ("finished", 5), "interrupted": ("unfinished", 2)}
-    assert " north " in command("report", "finished")
+    assert "north" in command("report", "finished").partition("Images:")[2].partition("Did joining")[0]
     assert "none missing" in command("audit", "finished")
 
 

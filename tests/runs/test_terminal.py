@@ -36,7 +36,8 @@ def type_(tmp_path: Path) -> Type:
 
 def assert_short(screen: Screen, status: int = 0) -> None:
     assert screen.status == status and screen.fits(), screen
-    assert screen.lines[0].startswith("Result: ") and "Next:" in screen.lines, screen
+    answer = screen.lines[1 if screen.lines[0].startswith("The test is too small") else 0]
+    assert answer.startswith("Result: ") and "Next:" in screen.lines, screen
     assert not JARGON.search(screen.text) and screen.words.count("too few images to tell") <= 1, screen
 
 
@@ -54,7 +55,7 @@ def test_check_run_and_report_lead_with_their_answer(type_: Type) -> None:
     assert ran.lines == reported.lines and "quorate review toy.yaml" in ran.text
     assert "may be chance" in ran.words and "versions" in ran.output, "the panel was there"
     everything = type_("report toy --verbose")
-    assert everything.lines[0] == ran.lines[0] and "mean staleness" in everything.words and not everything.overflowing
+    assert everything.lines[:3] == ran.lines[:3] and "mean staleness" in everything.words and not everything.overflowing
     assert everything.words.count("too few images to tell") == 1
 
 

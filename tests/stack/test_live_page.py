@@ -142,7 +142,9 @@ def test_a_site_awaits_its_owner_is_slow_dies_and_returns(federation: Federation
         only_south = re.compile(r"^waiting for south[^,]*$")  # no limit: the floor needs it, so a pause may follow
         expect(page.locator("#runs .waits")).to_have_text(only_south)
         expect(page.locator("#to-do")).to_have_text("Nobody has to act.")
-        expect(page.locator("#run-jan .facts")).to_contain_text(re.compile(r"accuracy, mean\s*\d+\.\d %"))
+        expect(page.locator("#run-jan .facts")).to_contain_text(
+            re.compile(r"accuracy\s*\d+\.\d % \(\d+ to \d+\)\s*on \d+ test images")
+        )
         assert "It is waiting for south" in federation.type("report", "jan")
 
         os.killpg(federation.workers["south"].process.pid, signal.SIGKILL)

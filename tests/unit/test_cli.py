@@ -343,7 +343,7 @@ def test_a_run_tells_its_progress_on_stderr_and_its_result_on_stdout(quorate: Qu
     assert said.code == 0
     assert "version 1 of 1\n" in said.err and "counted" not in said.err and "\x1b" not in said.err + said.out
     assert (
-        said.out.startswith("Result: the joint model has an accuracy")
+        said.out.splitlines()[1].startswith("Result: the joint model has an accuracy")  # the test is too small
         and "sha256" not in said.out
         and f"runs/{'a' * 64}/" in said.out
     )

@@ -23,7 +23,9 @@ def said(**owners):
     facts += [("evaluated", name, own) for name, own in owners.items()]
     known = Evaluations(Event(event=kind, at=0, wall=0, version=1, client=who, facts=own) for kind, who, own in facts)
     report = Report.model_construct(run="joint", status="finished", **scores_at(known, 1))
-    return " ".join(" ".join([*short_report.result(report), *short_report.worries(report)]).split())
+    return " ".join(
+        " ".join([short_report.caveat(report), *short_report.result(report), *short_report.worries(report)]).split()
+    )
 
 
 def owner(images, right, zero_shot=0, **more):
@@ -56,7 +58,7 @@ def test_tiny_owners_do_not_hide_that_training_did_harm():
 )
 def test_many_images_of_few_patients_are_too_small_a_test(pairs, is_small):
     text = said(north=owner(900, 800), south=owner(900, 700, grouped_pairs=pairs))
-    assert "1,800 test images" in text and text.startswith("Result: the test is too small") == is_small
+    assert "1,800 test images" in text and text.startswith("The test is too small") == is_small
 
 
 @pytest.mark.parametrize(

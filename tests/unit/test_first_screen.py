@@ -63,9 +63,10 @@ def test_text_page_notebook_and_card_begin_with_the_same_plain_sentences(experim
 
 @pytest.mark.parametrize(("images", "is_small"), [(6, True), (600, False)])
 def test_the_score_has_its_images_and_its_interval_and_a_small_test_is_said_first(images, is_small):
-    answer, mean = document_of(journal(MASKS, images=images)).result
+    document = document_of(journal(MASKS, images=images))
+    answer, mean = document.result
     assert re.search(rf"83\.3 % on {4 * images:,} test images \(95 % interval \d+ to \d+\)", answer)
-    assert ("more random labels" in answer.partition("83.3")[0]) == is_small
+    assert ("more random labels" in document.first_screen[0]) == is_small
     assert "4 owners" in mean and "83.3 %" in mean
 
 

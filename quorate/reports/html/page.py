@@ -23,7 +23,9 @@ from quorate.reports.html.charts import NAMED, charts
 from quorate.reports.html.confusion import matrix
 from quorate.reports.html.data import PageData
 from quorate.reports.html.pictures import Picture
+from quorate.schemas.causes import Stop
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.method_profile import profile_of
 
 ROWS = 200
@@ -50,6 +52,7 @@ def render(data: PageData, pictures: Sequence[Picture] = (), attached: Sequence[
         plots = {name: svg for name, svg in plots.items() if name not in ("accuracy", "accuracy_of_owners")}
     return template("run.html").render(
         document=document,
+        standing=_standing(data.timeline),
         data=data,
         timeline=data.timeline,
         experiment=experiment,
@@ -65,6 +68,15 @@ def render(data: PageData, pictures: Sequence[Picture] = (), attached: Sequence[
         versions=run_tables.versions(data, ROWS, NOTE_LENGTH),
         resolved=_yaml(experiment),
     )
+
+
+def _standing(run: RunTimeline) -> str:
+    """How far the run has come. One whose model has settled needed no more versions."""
+    if run.cause == Stop.SETTLED:
+        return f"finished, version {run.version}: {run.reason}"
+    if run.status == "finished" and run.reason:
+        return f"ended at version {run.version} of {run.versions}: {run.reason}"
+    return f"{run.status}, version {run.version} of {run.versions}"
 
 
 def _moment(wall: float | None) -> str:
