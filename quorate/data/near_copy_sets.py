@@ -5,7 +5,7 @@ around it. So pictures that all resemble each other, as X-rays do, are none. Nei
 video, which are a crowd themselves. After the training, `_near_copies` therefore searches for what has remained.
 """
 
-from collections.abc import Iterator
+from collections.abc import Hashable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -23,6 +23,9 @@ NEAR, CLOSER, CROWD = 0.8, 0.4, 24
 NEAR_IN_SERIES, CLOSER_IN_SERIES = 0.7, 0.6
 """The same if most images have a near copy. They then come in series, and a missed link would cut one in two."""
 
+FLAT = 3
+"""An outline whose standard deviation is below so many levels shows nothing."""
+
 BLOCK = 2048
 """Only so many neighbours by class and name are compared with each other, so the time is linear."""
 
@@ -32,10 +35,11 @@ LENGTH = 2048
 Matrix = npt.NDArray[np.float32]
 
 
-def with_near_copies(images: Images, cache: Path) -> Images:
+def with_near_copies(images: Images, cache: Path, sides: Mapping[str, Hashable]) -> Images:
     """Return images that come `with_copies`, with one key in `copies` for each set of near copies.
 
     Images with a group are left alone: a few chance likenesses would chain all patients together.
+    sides: by content, where an earlier run had an image. Two that it has parted are not joined, so they stay there.
     """
     compared = _compared(images)
     if len(compared) <= CROWD:
@@ -44,8 +48,9 @@ def with_near_copies(images: Images, cache: Path) -> Images:
     for block in np.array_split(compared, -(-len(compared) // BLOCK)):
         outlines = thumbnails.outlines({images.contents[i]: files[i] for i in block})
         grey = b"".join(outlines.get(images.contents[i], bytes(_OUTLINE_SIDE**2)) for i in block)
-        for one, other in _pairs(_likeness(grey), images.labels[block]):
-            sets.join(images.copies[block[one]], images.copies[block[other]])
+        for one, other in block[_pairs(_likeness(grey), images.labels[block])].tolist():
+            if len({sides.get(images.contents[i]) for i in (one, other)} - {None}) < 2:
+                sets.join(images.copies[one], images.copies[other])
     return replace(images, copies=tuple(map(sets.root, images.copies)))
 
 
@@ -63,7 +68,8 @@ def _likeness(outlines: bytes) -> Matrix:
     """The correlation of each two outlines, if one may be mirrored and turned by right angles. A flat one has 0."""
     grey = np.frombuffer(outlines, np.uint8).reshape(-1, _OUTLINE_SIDE, _OUTLINE_SIDE).astype(np.float64)
     grey -= grey.mean(axis=(1, 2), keepdims=True)
-    lengths = np.linalg.norm(grey, axis=(1, 2), keepdims=True).clip(min=1)
+    lengths = np.linalg.norm(grey, axis=(1, 2), keepdims=True)
+    lengths[lengths < FLAT * _OUTLINE_SIDE] = np.inf
     grey = (grey * LENGTH / lengths).round().astype(np.float32)
     rows, best = grey.reshape(len(grey), -1), np.zeros((len(grey),) * 2, np.float32)
     for side in (grey, grey.mT):
@@ -72,8 +78,8 @@ def _likeness(outlines: bytes) -> Matrix:
     return best / np.float32(LENGTH**2)
 
 
-def _pairs(likeness: Matrix, labels: Indices) -> Iterator[list[int]]:
-    """The places of the images that are near copies of each other."""
+def _pairs(likeness: Matrix, labels: Indices) -> Indices:
+    """The places of each two images that are near copies: (pairs, 2)."""
     crowd = np.partition(likeness, -CROWD - 1)[:, -CROWD - 1, None]
     may_pair = (labels[:, None] == labels) & ~np.eye(len(labels), dtype=np.bool_)
 
@@ -84,4 +90,4 @@ def _pairs(likeness: Matrix, labels: Indices) -> Iterator[list[int]]:
     found = links(NEAR, CLOSER)
     if found.any(axis=1).mean() > 0.5:
         found = links(NEAR_IN_SERIES, CLOSER_IN_SERIES)
-    yield from np.argwhere(np.triu(found)).tolist()
+    return np.argwhere(np.triu(found))

@@ -92,7 +92,9 @@ def test_an_interrupted_run_ends_as_it_did_then(expected, name, how):
     assert report["encodes"] == 0
     assert split_of(run) == split_of(f"{name}-finished")
     assert "none missing" in command("audit", run)
-    assert_says(report["accuracy"], then["accuracy"])
+    has_near_copies = name in ("0.3", "0.3-logistic")  # on both sides of their splits, so they state no mean
+    assert (report["headline"].get("unstated") == "near_copies") == has_near_copies
+    assert_says(report["accuracy"], then["accuracy"] | ({"mean": None, "worst": None} if has_near_copies else {}))
     resumed, finished = (load_file(f"runs/{one}/adapter.safetensors") for one in (run, f"{name}-finished"))
     candidates = [tensors.pop("solver.candidates", None) for tensors in (resumed, finished)]
     torch.testing.assert_close(resumed, finished, rtol=1e-3, atol=1e-4)

@@ -62,7 +62,9 @@ def test_a_finished_run_answers_as_it_did(expected: Any) -> None:
 def test_an_interrupted_run_ends_as_in_its_release() -> None:
     command("run", "--resume", "interrupted")
     found, then = quorate.load("interrupted"), quorate.load("finished")
-    assert (found.details.ledger, found.details.encodes, found.accuracy) == (then.details.ledger, 0, then.accuracy)
+    assert (found.details.ledger, found.details.encodes) == (then.details.ledger, 0)
+    assert found.details.accuracy.final == then.details.accuracy.final
+    assert then.details.trust.has_too_many_near_copies and found.accuracy is None
     tensors = load_file(found.adapter_file)
     for name, tensor in load_file(then.adapter_file).items():
         assert (tensors[name] - tensor).norm() <= 1e-4 * tensor.norm(), name  # processors round differently

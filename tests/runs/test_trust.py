@@ -37,7 +37,7 @@ def here(tmp_path, monkeypatch):
 @pytest.fixture
 def unsplit(monkeypatch):
     """The split misses all near copies, as it does those that only features show."""
-    monkeypatch.setattr("quorate.data.splitting.run_split.with_near_copies", lambda images, cache: images)
+    monkeypatch.setattr("quorate.data.splitting.run_split.with_near_copies", lambda images, *_: images)
 
 
 def run(backbone="small", partition=None, **changes):
@@ -160,7 +160,9 @@ def test_the_largest_owner_is_named_and_personal_models_do_not_hide_the_joint_on
             Path("images", owner, name).mkdir(parents=True)
             for i, pixels in enumerate(random.normal(colour, 30, (count, 8, 8, 3))):
                 Image.fromarray(pixels.clip(0, 255).astype("u1")).save(f"images/{owner}/{name}/{i}.png")
-    said = run(TOY, {"name": "by_domain"}, evaluate={"personal": True}).verdicts
+    with pytest.raises(quorate.RunFailed):
+        run(TOY, {"name": "by_domain"}, evaluate={"personal": True})
+    said = quorate.load("r").verdicts
     assert said[0] == "the labels of big contradict those of north, south: blue and red seem to be exchanged"
     assert "the joint model is far worse than the owners' own at north, south" in said
 

@@ -108,12 +108,22 @@ def test_the_frames_of_a_scene_are_on_one_side_and_stay_there_in_the_next_run(tm
     before = sides(later_task(splitter, images))
     assert len({(scenes[path], part) for path, part in before.items()}) == 16 and set(before.values()) == set(PARTS)
     later = replace(splitter, seed=1)
-    assert sides(later.owners(images, later.decide(images, [splitter.decide(images)[0]])[0])) == before
+    record = splitter.decide(images)[0]
+    assert sides(later.owners(images, later.decide(images, [record])[0])) == before
     scenes |= film(tmp_path / "images", range(20), frames=[8])
-    grown = later.with_copies(read_images(later.data, tmp_path), tmp_path)
-    after = sides(later.owners(grown, later.decide(grown, [splitter.decide(images)[0]])[0]))
+    grown = later.with_copies(read_images(later.data, tmp_path), tmp_path, record)
+    after = sides(later.owners(grown, later.decide(grown, [record])[0]))
     assert all(PARTS.index(after[path]) <= PARTS.index(part) for path, part in before.items()), "none enters the test"
     assert len({(scenes[path], part) for path, part in after.items()}) == 20
+
+
+def test_near_copies_that_a_stored_run_has_parted_keep_their_sides(tmp_path):
+    film(tmp_path / "images", range(8))
+    splitter = Splitter(Data(params={"root": str(tmp_path / "images")}), 0)
+    images = read_images(splitter.data, tmp_path)
+    stored = splitter.decide(images)[0]
+    record = splitter.decide(splitter.with_copies(images, tmp_path, stored), [stored])[0]
+    assert sides(splitter.owners(images, record)) == sides(splitter.owners(images, stored))
 
 
 def test_a_mirrored_picture_is_a_near_copy_unless_it_has_a_group_or_another_class(tmp_path):
@@ -121,14 +131,14 @@ def test_a_mirrored_picture_is_a_near_copy_unless_it_has_a_group_or_another_clas
     with Image.open(first) as image:
         image.transpose(Image.Transpose.FLIP_LEFT_RIGHT).save(first.with_stem("mirrored"))
     images = with_copies(read_images(Data(params={"root": str(tmp_path / "images")}), tmp_path), tmp_path)
-    assert len(set(with_near_copies(images, tmp_path).copies)) == 40
+    assert len(set(with_near_copies(images, tmp_path, {}).copies)) == 40
     for other in (replace(images, groups=images.contents), replace(images, labels=np.arange(41))):
-        assert len(set(with_near_copies(other, tmp_path).copies)) == 41
+        assert len(set(with_near_copies(other, tmp_path, {}).copies)) == 41
 
 
 def test_independent_pictures_are_no_near_copies(tmp_path):
     images = with_copies(read_images(Data(params={"root": str(paint(tmp_path / "images"))}), tmp_path), tmp_path)
-    assert with_near_copies(images, tmp_path).copies == images.copies
+    assert with_near_copies(images, tmp_path, {}).copies == images.copies
 
 
 def test_with_privacy_the_side_of_an_image_depends_only_on_its_hash_and_the_secret(tmp_path):

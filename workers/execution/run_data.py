@@ -82,7 +82,7 @@ class RunData:
         """List and split the images. Returns the record unless a site keeps it, and what to say about the split."""
         start = self._setting.earlier
         earlier = [self._record_of(start)] if start else []
-        images = self._splitter.with_copies(self._listed(refresh=True), self._cache)
+        images = self._splitter.with_copies(self._listed(refresh=True), self._cache, *earlier)
         record, changes = self._splitter.decide(images, earlier)
         namesake = self._records.read(self._run, draft=self._splitter.cross_validates) if self._records else None
         if namesake and _sides(namesake) != _sides(record):

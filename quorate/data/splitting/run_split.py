@@ -23,10 +23,12 @@ from quorate.data.splitting.shared_tests import with_tests_once
 from quorate.data.splitting.split_records import (
     as_recorded,
     first_record,
+    key_set,
     next_private_record,
     next_record,
     recorded_images,
 )
+from quorate.data.train_test_split import PARTS
 from quorate.infra.disk.files import read_whole, write_whole
 from quorate.schemas.base import canonical, derive
 from quorate.schemas.errors import ConfigError
@@ -82,10 +84,10 @@ class Splitter:
         """Whether its records have folds."""
         return self.uses_all_labels and not self.independent
 
-    def with_copies(self, images: Images, cache: Path) -> Images:
+    def with_copies(self, images: Images, cache: Path, earlier: SplitRecord | None = None) -> Images:
         """The images with the copies that stay in one part. Whether two are near copies depends on all the others."""
         images = with_copies(images, cache)
-        return images if self.independent else with_near_copies(images, cache)
+        return images if self.independent else with_near_copies(images, cache, _sides_in(earlier) if earlier else {})
 
     def decide(
         self, images: Images, earlier: Sequence[SplitRecord] = (), namesake: SplitRecord | None = None
@@ -175,6 +177,14 @@ class Splitter:
     def _private(self, owner: Owner) -> Owner:
         owner = without_learned_tests(owner, by_patient=self.by_patient)
         return replace(owner, parts=owner.parts.without_val()) if self.uses_all_labels else owner
+
+
+def _sides_in(record: SplitRecord) -> dict[str, str | int]:
+    """The fold or else the part of each key, unless the run has left its image out."""
+    sides: dict[str, str | int] = {key: part for part in PARTS for key in key_set(record.keys.get(part, ""))}
+    sides |= {key: fold for fold, keys in enumerate(record.folds) for key in key_set(keys)}
+    seen = key_set("".join(record.seen.values()))
+    return {key: side for key, side in sides.items() if key not in seen}
 
 
 def _tested_as_in(owner: Owner, recorded: Owner) -> Owner:
