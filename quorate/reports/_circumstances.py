@@ -50,7 +50,7 @@ def _model(report: Report, evaluations: Evaluations, earlier: str) -> str:
     }[report.objective]
     said = f"{task}{_some(names)}."
     if backbone := _backbone(evaluations.experiment):
-        said += f" It is the pretrained model {backbone}, tuned with the method {evaluations.method}."
+        said += f" It builds on the pretrained model {backbone}, with the method {evaluations.method}."
     return said + (f" It also holds what the earlier run {earlier} has learned." if earlier else "")
 
 
@@ -131,7 +131,7 @@ def protection(report: Report, started: StartedEvent) -> Iterator[str]:
     elif "://" in str(experiment.get("method", {}).get("params")):
         yield "The sites sent their images to the services that the method names."
     else:
-        yield "Every site kept its images, and sent only numbers computed from them (updates)."
+        yield "Every site kept its images, and sent numbers computed from them (updates)."
     if has_noise:
         spent = f": {report.privacy}" if report.privacy else ""
         yield f"Added noise limits what the model reveals (differential privacy{spent})."

@@ -167,7 +167,9 @@ def test_the_name_of_the_machine_stays_at_the_site(site: Site, monkeypatch: pyte
 
 @pytest.mark.parametrize("per_class", [True, False])
 def test_the_card_says_whether_numbers_per_class_were_reported(per_class: bool) -> None:
-    page = model_card.write(told(event("started", experiment={"evaluate": {"per_class": per_class}}), DESCRIBED))
+    page = model_card.write(
+        told(event("started", experiment={"sites": ["a"], "evaluate": {"per_class": per_class}}), DESCRIBED)
+    )
     assert ("how many images of each class" in page) == per_class
 
 

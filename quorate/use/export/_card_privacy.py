@@ -28,7 +28,7 @@ PER_UNIT = (
     "place, {replaced}. The owners, the classes and any exact numbers of images count as public. {several} "
     "The owners clipped each {unit}'s share and added the noise, with the multiplier {spent.noise_multiplier:.3g}, in "
     "at most {spent.participations} rounds. This covers the tensors and any noisy counts. It covers nothing else "
-    "in the list above, nor personal models."
+    "that owners send, nor personal models."
 )
 SEVERAL = {
     "auto": "The unit is the patient where the data name one, and else the image. A patient has less protection if "
@@ -58,16 +58,9 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
     sites = experiment.get("sites") or ()
     sends = _updates(facts.method.name, has_noise=keeps_scores(experiment))
     yield "## Privacy"
-    source = "this site" if started.site else "a site"
-    if not sites:
-        yield "This was a simulation: one pool of workers held all images. A real site could have sent:"
-    elif "://" in str(facts.method.params):
-        yield f"The sites sent their images to the black boxes that the method names. The run could get from {source}:"
-    else:
-        yield f"Image files and their names never left the sites. The run could get from {source}:"
-    described = [started.site] if started.site else sites  # a site knows only its own level
-    all_add_noise = bool(described) and all(report.levels.get(site) == "noise" for site in described)
-    yield "\n".join(f"- {item}" for item in in_words(experiment, Policy() if all_add_noise else None))
+    yield from (
+        _sent(facts, report, started) if sites else ["This was a simulation: one pool of workers held all images."]
+    )
     yield f"The updates are those of the method (transforms applied to them: {text(transforms)}). {sends}".strip()
     if sites:
         yield from stored_reports.former_disclosures(report.code_version)
@@ -82,6 +75,21 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
         yield SCORES_KEPT
     yield from exact_figures(facts, started)
     yield from _of_noise(facts, report, started, evaluations)
+
+
+def _sent(facts: AdapterFacts, report: Report, started: StartedEvent) -> Iterator[str]:
+    """What the run could get from a site. The long list is folded."""
+    source = "this site" if started.site else "a site"
+    if "://" in str(facts.method.params):
+        yield f"The sites sent their images to the black boxes that the method names. The run could get from {source}:"
+    else:
+        yield f"Image files and their names never left the sites. The run could get from {source}:"
+    described = [started.site] if started.site else started.experiment["sites"]  # a site knows only its own level
+    all_add_noise = all(report.levels.get(site) == "noise" for site in described)
+    items = list(in_words(started.experiment, Policy() if all_add_noise else None))
+    yield f"<details><summary>{len(items)} kinds of figures</summary>"
+    yield "\n".join(f"- {item}" for item in items)
+    yield "</details>"
 
 
 def _of_noise(facts: AdapterFacts, report: Report, started: StartedEvent, evaluations: Evaluations) -> Iterator[str]:
@@ -127,7 +135,7 @@ def _guarantee(spent: PrivacySpent | None) -> str:
         f"The training has differential privacy for all training images of each owner: {spent}. That compares the "
         "run with one in which the owner contributes zeros. Compared with one in which it has other images, "
         f"{_epsilon(spent, 2)}. No owner took part more than {spent.participations} times, with the noise multiplier "
-        f"{spent.noise_multiplier:.3g}. This covers the tensors. It covers nothing else in the list above, nor a model "
+        f"{spent.noise_multiplier:.3g}. This covers the tensors. It covers nothing else that owners send, nor a model "
         "that the run started from, nor personal models."
     )
 

@@ -169,6 +169,7 @@ def write(card: CardData) -> str:
     paragraphs = [
         *_head(card),
         *as_markdown.first_screen(document),
+        *(_which(card) if _is_joint(card) else []),
         *as_markdown.sections(urgent),
         *_use(card, has_held_out=bool(held_out)),
         *card.in_other_libraries,
@@ -200,13 +201,22 @@ def _head(card: CardData) -> Iterator[str]:
     pipeline = "image-classification" if facts.classes else "zero-shot-image-classification"
     yield f"---\nlibrary_name: open_clip\npipeline_tag: {pipeline}\ntags: [clip, federated-learning]\n---"
     yield f"# {facts.run}: {text(facts.method.name)} on {text(_backbone(card))}"
-    if which := card.description:
-        yield f"**This is {text(which.model)};** {text(which.score)}."
+    yield from [] if _is_joint(card) else _which(card)
     if facts.group:
         yield "In the figures below, each owner used its own variant, which may be another one."
     if facts.client in personal_models.references(card.events, facts.version):
         yield from _against_alone(card)
         yield "The figures below are those of the joint model, before the owner adapted it."
+
+
+def _is_joint(card: CardData) -> bool:
+    """Whether the run's result is about the exported model. If not, the card says first which model this is."""
+    is_own = card.facts.client or card.facts.group or card.is_for_visitors
+    return not is_own and (card.description is None or card.description.is_scored)
+
+
+def _which(card: CardData) -> list[str]:
+    return [f"**This is {text(which.model)};** {text(which.score)}."] if (which := card.description) else []
 
 
 def _against_alone(card: CardData) -> Iterator[str]:
