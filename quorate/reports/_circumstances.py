@@ -25,12 +25,13 @@ _UNKNOWN = "Not on record."
 
 
 def points(report: Report, events: Sequence[Event], evaluations: Evaluations) -> list[Point]:
-    """Return all four."""
+    """Return them. A run with a single owner is not asked about joining."""
     started, earlier = first(events, StartedEvent), first(events, ContinuedEvent)
+    is_alone = len(evaluations.clients) == 1 and len(started.experiment.get("sites") or ()) < 2
     return [
         Point("Model:", _model(report, evaluations, earlier.run or started.earlier)),
         Point("Images:", " ".join(_images(report, started, evaluations))),
-        Point("Did joining help?", " ".join(_joining(report))),
+        *([] if is_alone else [Point("Did joining help?", " ".join(_joining(report)))]),
         Point("Protection:", " ".join([*protection(report, started), *_newcomers(started, earlier)])),
     ]
 

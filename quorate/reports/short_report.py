@@ -47,6 +47,8 @@ def result(report: Report, method: str = "", later: Attachment | None = None) ->
     else:
         yield f"Result: {_later_score(later) if later else own}."
         yield from [_origin(later), f"In the run's own test, {own}."] if later else []
+    if report.retrieval and report.headline.score:
+        yield f"Each query of the run's test searches {retrieval.among(report.retrieval)}."
     if report.headline.unstated != "near_copies":
         yield from _mean_over_owners(report)
     yield from central_test(report, method)

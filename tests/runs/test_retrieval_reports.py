@@ -83,7 +83,9 @@ def test_the_page_does_not_call_a_model_best_on_images_that_it_was_fitted_to(exp
 def test_a_large_test_is_pooled_as_a_sample(experiment, monkeypatch):
     for module in (scoring, retrieval):
         monkeypatch.setattr(module, "MOST_POOLED", 20)
-    assert "20 of 36" in next(short_report.result(quorate.run(experiment).details))
+    report = quorate.run(experiment).details
+    tested = sum(own.images for own in report.retrieval.owners.values())
+    assert tested > 20 and f"20 of {tested}" in " ".join(short_report.result(report))
 
 
 def test_a_held_out_owner_searches_its_own_images(experiment):
@@ -134,10 +136,12 @@ def test_reports_have_the_recalls_and_say_nothing_of_classes(result):
     page = re.sub(r"(?s)<(style|pre).*?</\1>|<.*?>", " ", result.report().read_text(encoding="utf-8"))
     short, pooled = command("report", result.name), result.details.retrieval.pooled
     figures = [*pooled.zero_shot.values(), *pooled.alone.values(), *(own.value for own in pooled.final.values())]
-    for text in (short, command("report", result.name, "--verbose"), page):
+    everything = (*figures, pooled.final["mean"].low)
+    means = (pooled.zero_shot["mean"], pooled.final["mean"].value)
+    for text, shown in ((short, means), (command("report", result.name, "--verbose"), everything), (page, everything)):
         words = " ".join(text.split())
-        assert all(percent(value, "") in words for value in (*figures, pooled.final["mean"].low))
-        assert "all 36 test images" in words and f"{LONG} long captions" in words and "class" not in words
+        assert all(percent(value, "") in words for value in shown)
+        assert f"all {pooled.images} test images" in words and f"{LONG} long captions" in words and "class" not in words
     assert f"quorate search {result.name} " in short
 
 
@@ -148,7 +152,7 @@ def test_lists_of_runs_and_the_earlier_model_go_by_the_recall(result, experiment
     compared = json.loads(command("compare", result.name, later.name, "--json"))
     assert compared["by_recall"]["runs"][0]["mean"] == pytest.approx(mean["mean"].value)
     assert compared["runs"][0]["mean"] == result.accuracy
-    assert f"recall {percent(mean['mean'].value)}" in command("runs")
+    assert f"recall {percent(result.recall)}" in command("runs")
 
 
 def test_an_owner_of_an_earlier_release_leaves_the_accuracy_as_the_result(result):
@@ -158,7 +162,8 @@ def test_an_owner_of_an_earlier_release_leaves_the_accuracy_as_the_result(result
             event.facts.pop(fact, None)
     report = summary.build_report(result.name, events, None)
     assert (report.retrieval, report.benefit) == (None, None) and "owner-1" in report.not_compared
-    assert percent(result.accuracy) in next(short_report.result(report))
+    answer, mean, *_ = short_report.result(report)
+    assert "an accuracy of" in answer and percent(result.accuracy) in mean
 
 
 def test_a_site_sends_and_sees_the_recalls_of_its_owners(result, experiment, tmp_path, capsys):

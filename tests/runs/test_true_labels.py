@@ -175,7 +175,7 @@ def test_the_result_says_which_figures_include_seen_images(models, images):
     assert "By ward, including the seen images, the weakest row is 'new'" in ending
 
 
-def test_owners_ids_and_months_are_never_pooled_and_the_output_ends_with_the_result(models, images):
+def test_owners_ids_and_months_are_never_pooled_and_the_next_commands_read_the_same_way(models, images):
     answers = enumerate(zip(images, models[0].predict(list(images)), strict=True))
     rows = [
         (path, OTHER[name] if i % 15 == 6 else name, i % 15, i % 15, f"2024_{i % 15}", ("1", "1.0", "\uff11")[i % 3])
@@ -191,8 +191,10 @@ def test_owners_ids_and_months_are_never_pooled_and_the_output_ends_with_the_res
     ending = " ".join(printed[printed.index("Result:") :].split())
     assert "is right on 93.3 %" in ending and "weakest row is '6', with 0.0 %" in ending
     assert "seen images" not in ending
-    assert printed.splitlines()[-2] == "  quorate review new.csv --column client=ward"
-    assert sorted(shlex.split(printed.splitlines()[-1])) == sorted(["quorate", "adapt", *words, "--to", "adapted"])
+    *_, review, adapt = printed.replace("\\\n", "").splitlines()
+    assert review == "  quorate review new.csv --column client=ward"
+    others = ["OTHER_IMAGES" if word == table else word for word in words]
+    assert sorted(shlex.split(adapt)) == sorted(["quorate", "adapt", *others, "--to", "adapted"])
 
 
 def test_a_true_column_with_codes_is_asked_about_if_it_disagrees(models, images):

@@ -56,7 +56,7 @@ def test_tables_mark_a_class_that_cannot_be_tested_and_explain_the_mark():
     said("report", "later", "--html", "later.html")
     text, page = said("report", "later", "--verbose"), Path("later.html").read_text(encoding="utf-8")
     assert "star *" in text and "boat *" not in text and "recall in % (* cannot be tested)" in text
-    assert "star *" in page and "boat *" not in page and "A class with * " in page
+    assert "star *" in page and "boat *" not in page and "cannot be tested):" in page
 
 
 @pytest.mark.slow

@@ -254,7 +254,7 @@ def test_only_a_run_that_reads_data_itself_waits_for_its_folder(source, command,
 @pytest.fixture
 def copier(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("quorate.reports.html.file.write_page", lambda *_: None)
+    monkeypatch.setattr("quorate.reports.html.file.write_page", lambda *_, folder: None)
     monkeypatch.setattr("quorate.reports.run_catalog.saved_timeline", lambda _: None)
     for folder in ("runs/a", "results", "record"):
         Path(folder).mkdir(parents=True)
