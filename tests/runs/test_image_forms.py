@@ -42,7 +42,9 @@ def result(tmp_path_factory: pytest.TempPathFactory) -> Iterator[quorate.Result]
                 archive.write(file)
             archive.writestr("__MACOSX/._0.png", "no image")
         noise = np.random.default_rng(1).integers(0, 256, (2, 12, SIDE, SIDE), dtype=np.uint8)
-        owners = {name: zip(own, ["boat", "fish"] * 6, strict=True) for name, own in zip("ab", noise, strict=True)}
+        owners = {
+            name: zip(own, ["boat", "fish", "cup"] * 4, strict=True) for name, own in zip("ab", noise, strict=True)
+        }
         yield quorate.train(owners, **QUICK)
 
 

@@ -88,9 +88,9 @@ def test_of_several_groups_the_one_for_visitors_is_taken_unless_another_is_named
 
 
 def test_a_group_cannot_be_named_where_there_is_one_model(adapter: Path) -> None:
-    assert of_group(read_adapter(adapter), None).facts.group is None
+    assert all(of_group(read_adapter(adapter), name).facts.group is None for name in (None, "all"))
     with pytest.raises(ConfigError, match="leave out --variant"):
-        of_group(read_adapter(adapter), "all")
+        of_group(read_adapter(adapter), "cohort-0")
 
 
 def test_probabilities_do_not_depend_on_the_images_beside(adapter: Path, images: Path, tmp_path: Path) -> None:
