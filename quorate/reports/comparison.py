@@ -30,6 +30,7 @@ from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.headline import headline_at
 from quorate.schemas.from_events.measure import Measure, measured
 from quorate.schemas.from_events.overall import noisy_scores_at
+from quorate.schemas.from_events.retrieval import retrieval_at
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.report import Accuracies
 from quorate.schemas.rounds import Rounds
@@ -147,7 +148,10 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
     notes += [f"{name}: {said}" for said in _remarks(events, totals, measure, headline)]
     images = ImageSet.of(experiment, totals)
     has_own_models = totals.evaluations.scored_with(totals.version) == "personal"
-    return _Run(line, images, experiment, settings, notes, measure, shown.report(totals.version), has_own_models)
+    recalls = retrieval_at(totals.evaluations, totals.version)
+    is_pooled = bool(recalls and recalls.pooled)
+    scores = shown.report(totals.version)
+    return _Run(line, images, is_pooled, experiment, settings, notes, measure, scores, has_own_models)
 
 
 def central_headline(evaluations: Evaluations, version: int) -> Headline | None:
@@ -255,6 +259,9 @@ def _about_groups(groups: Mapping[str, Sequence[_Run]], names: Mapping[str, str]
     personal = [names[letter] for letter, members in groups.items() if members[0].has_own_models]
     if 0 < len(personal) < len(groups):
         yield f"with {', '.join(personal)}, each owner's test images are scored by that owner's own model"
+    apart = [names[g] for g, (run, *_) in groups.items() if run.measure == "recall" and not run.is_pooled]
+    if apart and any(run.is_pooled for run in firsts):
+        yield f"the recall of {', '.join(apart)} searches each owner's images alone, so compare the means by owner"
 
 
 def _names(settings: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:

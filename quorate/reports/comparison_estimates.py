@@ -38,10 +38,14 @@ class Score(NamedTuple):
 
 @dataclass(frozen=True)
 class Sample:
-    """A run's figures, and the images that they are about."""
+    """A run's figures, and the images that they are about.
+
+    is_pooled: its recall has searched the images of all owners together, which is harder than those of each.
+    """
 
     line: ComparedRun
     images: ImageSet
+    is_pooled: bool
 
     def result(self, test: Test) -> Headline:
         """Its score in a test, or why it has none."""
@@ -55,7 +59,7 @@ class Sample:
             return False
         if test == "central_test":
             return self.images.has_same_held_out(other.images)
-        return not self.images.has_other_test(other.images)
+        return self.is_pooled == other.is_pooled and not self.images.has_other_test(other.images)
 
 
 BySeed = Mapping[int, Sequence[Sample]]

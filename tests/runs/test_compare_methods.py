@@ -257,8 +257,17 @@ def test_several_labels_and_captions_are_compared_by_their_own_measure(objective
     assert [(row["measure"], float(row["score"])) for row in rows] == [
         (measure, pytest.approx(headline.value, abs=1e-6)) for headline in headlines
     ]
-    curves = curves_of(found._found, found._journals)
-    assert next(iter(curves.values()))[found.runs[1]["run"]][2] == headlines[1].value
+    first_plot, *_ = curves_of(found._found, found._journals).values()
+    trained = found.runs[1]
+    assert first_plot[trained["run"]][2] == pytest.approx(trained["headline" if measure == "AUC" else "recall"])
+
+
+@pytest.mark.slow
+def test_a_recall_among_each_owner_s_images_is_not_set_against_one_among_all():
+    experiment = scenes_experiment(draw_scenes(Path.cwd(), 96), "captions", versions=1)
+    found = quorate.compare(experiment, methods=["zero_shot", "local_only"], seeds=1, verbose=False)
+    assert all("headline" in row for row in found.groups) and not found.differences
+    assert any("recall of local_only" in note for note in found.notes)
 
 
 def test_a_folder_that_cannot_be_made_is_refused_before_the_first_run(launched):

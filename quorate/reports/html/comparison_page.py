@@ -34,6 +34,8 @@ Curve = dict[int, float]
 Curves = dict[str, dict[str, Curve]]
 """By the title of a plot, and by run."""
 
+_MEAN = "mean of the owners"
+
 Style = tuple[str, str]
 """The dashes and the colour of a line."""
 
@@ -57,7 +59,7 @@ def render(comparison: Comparison, journals: Mapping[str, Sequence[Event]]) -> s
 
 def figure(comparison: Comparison, curves: Curves, kind: Literal["png", "pdf"]) -> bytes:
     """The file of a figure with a plot for each test. The text of a PDF stays text."""
-    titles = [IMAGES[test] for test in comparison.tests] or [IMAGES["headline"]]
+    titles = [IMAGES[test] if IMAGES[test] in curves else _MEAN for test in comparison.tests] or [_MEAN]
     names = [plain(group.name) for group in comparison.groups]
     style: dict[Any, Any] = {"pdf.fonttype": 42, "font.family": list(fonts.families(frozenset("".join(names)))[0])}
     out = io.BytesIO()
@@ -66,7 +68,7 @@ def figure(comparison: Comparison, curves: Curves, kind: Literal["png", "pdf"]) 
         sheet = Figure(figsize=(HALF * len(titles) + 0.8 + 0.08 * max(map(len, names)), 3.2))
         for title, axes in zip(titles, sheet.subplots(1, len(titles), squeeze=False)[0], strict=True):
             _draw(axes, comparison, curves.get(title, {}))
-            axes.set_title(f"on {title}", fontsize="medium")
+            axes.set_title(title, fontsize="medium")
         lines = [Line2D([], [], ls=dashes, color=colour, lw=1.8) for dashes, colour in islice(_styles(), len(names))]
         sheet.legend(lines, names, loc="outside right upper")
         sheet.savefig(out, format=kind, dpi=300, metadata={"CreationDate": None} if kind == "pdf" else None)
@@ -79,21 +81,23 @@ def curves_of(comparison: Comparison, journals: Mapping[str, Sequence[Event]]) -
     for run in comparison.runs:
         for title, version, value in _points(run, Evaluations(journals.get(run.run, ())), comparison.measure):
             curves.setdefault(title, {}).setdefault(run.run, {})[version] = value
-    return curves
+    return {title: of_runs for title, of_runs in curves.items() if of_runs}
 
 
 def _points(run: ComparedRun, evaluations: Evaluations, measure: Measure) -> Iterator[tuple[str, int, float]]:
     shown = evaluations if measure == "accuracy" else measured(evaluations)[1]
+    # Only the last recall searches the images of all owners together, so the earlier ones are another measure.
+    has_headlines = run.headline.score and not run.headline.is_noisy and measure != "recall"
     for version in sorted(evaluations.accuracies):
         if _lacks_more(shown, version):
             continue
         known = shown.at(version)
         of_owners = {} if run.headline.unstated == "near_copies" else known.clients
         tests = {IMAGES["central_test"]: central_headline(evaluations, version)}
-        if run.headline.score and not run.headline.is_noisy:
+        if has_headlines:
             tests[IMAGES["headline"]] = headline_at(evaluations, version)
         values = {title: found.value for title, found in tests.items() if found and found.measure == measure}
-        values["mean of the owners"] = mean(of_owners.values())
+        values[_MEAN] = mean(of_owners.values())
         values["worst owner"] = min(of_owners.values(), default=None)
         values["validation images"] = shown.validation(version) if measure == "accuracy" and of_owners else None
         values["held-out owners"] = mean([score for owner, score in known.held_out.items() if owner != CENTRAL_TEST])
