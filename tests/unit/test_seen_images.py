@@ -84,9 +84,14 @@ def test_a_stored_run_keeps_its_test_images():
 
 
 @pytest.mark.parametrize("has_namesake", [False, True])
-def test_a_site_leaves_out_near_copies_of_training_images_and_tells_only_their_number(tmp_path, has_namesake):
+def test_a_site_leaves_out_copies_but_no_look_alikes_of_training_images_and_tells_only_their_number(
+    tmp_path, has_namesake
+):
     film(tmp_path / "images/train", range(8), frames=range(4))
-    film(tmp_path / "images/test", range(6, 10), frames=range(4, 6))
+    film(tmp_path / "images/test", range(6, 8), frames=[4])
+    for file in film(tmp_path / "images/test", range(4), frames=[0]):
+        with Image.open(file) as image:
+            image.save(file, compress_level=0)
     data = Data(params={"root": str(tmp_path / "images")})
     site = Site("clinic", site_data(data=data, private=tmp_path / "private"))
     setting = Setting(experiment=experiment())
@@ -98,7 +103,7 @@ def test_a_site_leaves_out_near_copies_of_training_images_and_tells_only_their_n
     assert record is None and changes.model_dump() == {"new": 0, "not_tested": 4, "is_complete": True}
     found = sides(RunData(setting, "run", tmp_path / "other", site).owners()[0])
     tested = {path.stem.split("_")[0]: part for path, part in found.items() if path.parts[-3] == "test"}
-    assert tested == {"8": "test", "9": "test"}
+    assert tested == {"6": "test", "7": "test"}
 
 
 def test_the_frames_of_a_scene_are_on_one_side_and_stay_there_in_the_next_run(tmp_path):

@@ -85,9 +85,15 @@ class Splitter:
         return self.uses_all_labels and not self.independent
 
     def with_copies(self, images: Images, cache: Path, earlier: SplitRecord | None = None) -> Images:
-        """The images with the copies that stay in one part. Whether two are near copies depends on all the others."""
+        """The images with the copies that stay in one part.
+
+        Near copies count only where they can move: a split that is fixed would lose the test images that only look
+        alike. With privacy they do not count either, because whether two are near copies depends on all the others.
+        """
         images = with_copies(images, cache)
-        return images if self.independent else with_near_copies(images, cache, _sides_in(earlier) if earlier else {})
+        if self.independent or self._is_fixed(images):
+            return images
+        return with_near_copies(images, cache, _sides_in(earlier) if earlier else {})
 
     def decide(
         self, images: Images, earlier: Sequence[SplitRecord] = (), namesake: SplitRecord | None = None
@@ -158,9 +164,11 @@ class Splitter:
 
     def first_owners(self, images: Images) -> Owners:
         """The owners in a first run. A record is made only if it can change them."""
-        ignores_units = bool(images.parts) or self.data.split == "permutation"
-        needs_record = self.cross_validates or (ignores_units and not self.independent)
+        needs_record = self.cross_validates or (self._is_fixed(images) and not self.independent)
         return self.owners(images, self.decide(images)[0] if needs_record else None)
+
+    def _is_fixed(self, images: Images) -> bool:
+        return bool(images.parts) or self.data.split == "permutation"
 
     def _drawn(self, images: Images) -> Owners:
         owners = owners_of(
