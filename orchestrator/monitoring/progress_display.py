@@ -61,7 +61,8 @@ PATIENCE = 2
 def _figures(headline: Headline, worst: float | None, left_out: Sequence[str]) -> str:
     lowest = f", worst owner {percent(worst)}" if headline.score else ""
     lacking = f", not counting {listed(left_out, 3)}" if left_out else ""
-    return f"{headline}{lowest}{lacking}"
+    within = " within the owners" if headline.score and headline.measure == "recall" else ""
+    return f"{headline}{within}{lowest}{lacking}"
 
 
 class ScoreLines:
@@ -80,7 +81,7 @@ class ScoreLines:
         if version in self.shown or not tested or any(accuracies.get(client) is None for client in tested):
             return
         # Version 0 is a new adapter, which may be a little less accurate than CLIP without it.
-        zero_shot = None if self.shown else headline_at(self.evaluations, version).zero_shot
+        zero_shot = None if self.shown else headline_at(self.evaluations, version, within_owners=True).zero_shot
         compared = "" if zero_shot is None else f"; zero-shot {percent(zero_shot)}"
         self.shown.add(version)
         yield from (line + compared for line in self._line(version))

@@ -119,10 +119,10 @@ def _accuracies(evaluations: Evaluations, version: int) -> dict[str, Any]:
     """The headline, and the other figures over all owners. They all go if near copies forbid a score."""
     headline = headline_at(evaluations, version)
     accuracy = evaluations.report(version)
+    overall = overall_at(evaluations, version) if evaluations.objective == "single_label" else None
     if headline.unstated == "near_copies":
         accuracy = accuracy.model_copy(update={"mean": None, "worst": None})
-    has_overall = headline.score and evaluations.objective == "single_label"
-    overall = overall_at(evaluations, version) if has_overall else None
+        overall = None
     return {"headline": headline, "accuracy": accuracy, "overall": overall}
 
 

@@ -124,7 +124,7 @@ def score_notes(rows: list[Row]) -> Iterator[str]:
     if any(row.is_partial for row in rows):
         yield "* of fewer owners"
     if "recall" in measures:
-        yield "recall: the mean at 1, 5 and 10 in both directions"
+        yield "recall: the mean at 1, 5 and 10 in both directions; until a simulation ends, within each owner"
     for row in rows:
         run = row.run
         if row.scored_version is not None and (row.left_out or not row.scored_version):

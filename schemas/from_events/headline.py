@@ -6,34 +6,44 @@ from quorate.schemas.from_events.near_copies import near_copies_at
 from quorate.schemas.from_events.overall import noisy_counts_at, overall_at
 from quorate.schemas.from_events.ranking import mean_auc_at
 from quorate.schemas.from_events.retrieval import retrieval_at
-from quorate.schemas.scores.headline import Headline, Measure
+from quorate.schemas.scores.headline import Headline
 from quorate.schemas.scores.intervals import Estimate
 from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores
 
 
-def headline_at(evaluations: Evaluations, version: int) -> Headline:
-    """Return the score over the test images of all training owners, or why there is none."""
+def headline_at(evaluations: Evaluations, version: int, *, within_owners: bool = False) -> Headline:
+    """Return the score over the test images of all training owners, or why there is none.
+
+    within_owners: with captions, each owner searches its own images. Only the last version of a simulation also
+    searches all together, which gives a lower recall. So a curve or a series of lines needs this.
+    """
     if counts := noisy_counts_at(evaluations, version):
         return _noisy(counts)
-    measure = measure_at(evaluations, version)
-    if (found := _score(evaluations, version, measure)) is None:
+    if (headline := _exact(evaluations, version, within_owners)) is None:
         return Headline(unstated="kept_at_sites" if evaluations.keeps_scores else "untested")
-    images = evaluations.test_images(evaluations.reported(version, "accuracy"))
-    score, zero_shot = found
-    units = evaluations.units(version, images)
-    headline = Headline(measure=measure, score=score, images=sum(images.values()), units=units, zero_shot=zero_shot)
     copies = near_copies_at(evaluations, version)
     return headline.without_score("near_copies") if copies and copies.is_inflated else headline
 
 
-def _score(evaluations: Evaluations, version: int, measure: Measure) -> tuple[Estimate, float | None] | None:
-    """Return the score, and that without training."""
+def _exact(evaluations: Evaluations, version: int, within_owners: bool) -> Headline | None:
+    measure = measure_at(evaluations, version)
+    tested = evaluations.test_images(evaluations.reported(version, "accuracy"))
+    images = sum(tested.values())
     if measure == "AUC":
-        return mean_auc_at(evaluations, version)
-    if retrieval := retrieval_at(evaluations, version):
-        return retrieval.main.final["mean"], retrieval.main.zero_shot.get("mean")
-    overall = overall_at(evaluations, version)
-    return (overall.accuracy, overall.zero_shot) if overall else None
+        score, zero_shot = mean_auc_at(evaluations, version)
+    elif retrieval := retrieval_at(evaluations, version):
+        pooled = None if within_owners else retrieval.pooled
+        recalls = pooled or retrieval.within_owners
+        score = recalls.final["mean"]
+        zero_shot = recalls.zero_shot.get("mean")
+        images = pooled.images if pooled else images  # of too many, a sample is searched
+    elif overall := overall_at(evaluations, version):
+        score = overall.accuracy
+        zero_shot = overall.zero_shot
+    else:
+        return None
+    units = min(images, evaluations.units(version, tested))
+    return Headline(measure=measure, score=score, images=images, units=units, zero_shot=zero_shot)
 
 
 def _noisy(counts: dict[str, NoisyCounts]) -> Headline:

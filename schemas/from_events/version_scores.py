@@ -42,7 +42,7 @@ def scores_of(evaluations: Evaluations, version: int) -> VersionScores | None:
     return VersionScores(
         version=version,
         measure=measure,
-        headline=headline_at(evaluations, version),
+        headline=headline_at(evaluations, version, within_owners=True),
         owners=owners,
         left_out=evaluations.left_out(version),
     )

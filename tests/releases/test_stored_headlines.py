@@ -7,12 +7,13 @@ from pathlib import Path
 import pytest
 
 from quorate.orchestrator.storage.run_folder import read_report
-from tests.releases.test_stored_samples import FORMATS
+
+SAMPLES = sorted([*Path(__file__).parent.glob("runs_of_*.tar.xz"), Path(__file__).with_name("format1.tar.xz")])
 
 
-@pytest.mark.parametrize("sample", [sample for _, _, sample, _ in FORMATS.values()])
+@pytest.mark.parametrize("sample", SAMPLES, ids=lambda sample: sample.name)
 def test_a_stored_report_has_a_headline(sample, tmp_path):
-    with tarfile.open(Path(__file__).with_name(f"{sample}.tar.xz")) as archive:
+    with tarfile.open(sample) as archive:
         archive.extractall(tmp_path, [m for m in archive if m.name.endswith(("/report.json", "/journal.jsonl"))])
     files = sorted(tmp_path.rglob("report.json"))
     assert files

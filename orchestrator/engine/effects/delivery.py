@@ -105,7 +105,7 @@ class Delivery:
         version = self.state.version
         owners = sites_joined_later((), self.state.commit)
         known = Evaluations([*owners, *events])
-        headline = headline_at(known, version).model_dump(mode="json")
+        headline = headline_at(known, version, within_owners=True).model_dump(mode="json")
         measure, evaluations = measured(known, version)
         scores = evaluations.at(version).clients.values()
         facts = {"headline": headline, "measure": measure, "mean": mean(scores), "worst": min(scores, default=None)}
