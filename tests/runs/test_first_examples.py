@@ -48,7 +48,9 @@ def test_in_the_first_steps_joining_helps_on_own_and_other_images():
     type_line(block_with(page, "quorate init").strip())
     type_line(block_with(page, "quorate run").splitlines()[-1])
     result = quorate.load("first")
-    rows = [line for line in block_with(page, "Did joining").splitlines() if "±" in line and "personal" not in line]
-    found = [100 * row[model] for row in result.questions for model in ("alone", "joint")]
-    assert found == pytest.approx(percentages("\n".join(rows)), abs=NOISE)
+    shown, headline = block_with(page, "Did joining"), result.headline
+    scores = [100 * score for score in (headline.value, headline.zero_shot, result.accuracy)]
+    assert scores == pytest.approx(percentages(shown.replace("95 %", ""))[:3], abs=NOISE)
+    gains = [float(gain) for gain in re.findall(r"(\S[\d.]+) ±", shown)]
+    assert [100 * row["gain"] for row in result.questions] == pytest.approx(gains, abs=NOISE)
     assert gains_clearly(result) == {"own_images", "other_owners"}
