@@ -11,7 +11,7 @@ nav:
   - Home: index.md
   - Get started: [install.md, first-steps.md, python.md, compose.md, tutorial.md]
   - Train: [data.md, label.md, accuracy.md, methods.md, compare.md, lora.md, captions.md, add-data.md]
-  - Use the model: [reports.md, predict.md, export.md]
+  - Use the model: [reports.md, evaluate.md, predict.md, export.md]
   - Operate: [deploy.md, kubernetes.md, sites.md, encode-ahead.md, rounds.md, operations.md, maintenance.md, upgrade.md]
   - Protect the data: [privacy.md, masked-rounds.md, repository/SECURITY.md]
   - Measurements: [photos.md, benchmarks.md]
