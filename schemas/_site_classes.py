@@ -15,6 +15,8 @@ LONGEST_NAME = 80
 MOST_COMPARED = 30
 """Of a site's own classes, so many are compared with the names of the others."""
 SIMILAR = 0.6
+SAME_WORD = 0.85
+"""`cat` and `cats` are so similar, but not `monocyte` and `lymphocyte`."""
 
 
 def overview(sites: SiteClasses) -> list[str]:
@@ -31,11 +33,16 @@ def overview(sites: SiteClasses) -> list[str]:
 
 
 def lone_class_warnings(
-    sites: SiteClasses, named: Collection[str] | None = None, *, are_labels: bool = False
+    sites: SiteClasses,
+    named: Collection[str] | None = None,
+    *,
+    are_labels: bool = False,
+    hold_back: Collection[str] = (),
 ) -> Iterator[str]:
     """A warning for each site with classes that no other has. named: `model.classes`, which are meant as they are.
 
     are_labels: sites often record different ones of several labels, so only a name like another site's is in doubt.
+    hold_back: the sites that do not name their rare classes. They may have any class, so only a spelling is in doubt.
     """
     holders = _holders(sites) if len(sites) > 1 and named is None else {}
     lone = {site: [name for name, at in holders.items() if at == (site,)] for site in sorted(sites)}
@@ -43,7 +50,8 @@ def lone_class_warnings(
     for site in sorted(lone, key=lambda site: -max(map(len, lone[site]), default=0))[:MOST_LINES]:
         if own := [name for name in lone[site] if name not in explained]:
             name, meant = _likeliest(own, unknown_names(holders, sites[site]))
-            if are_labels and _similarity(name, meant or "?") < SIMILAR:
+            least = SAME_WORD if set(hold_back) - {site} else SIMILAR if are_labels else 0
+            if _similarity(name, meant or "?") < least:
                 continue
             explained.add(meant)  # of two sites, only one should rename its class
             classes = f"class {_some(own, quoted=True)}" if len(own) == 1 else f"classes {_some(own, quoted=True)}"

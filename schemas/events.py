@@ -140,7 +140,7 @@ class StartedEvent(Facts):
             return f"updates are masked, but scores are not, and this run rounded its numbers, so {COARSE_NUMBERS}"
         is_masked, privacy = self.experiment.get("secure_aggregation"), self.experiment.get("privacy")
         if not privacy:
-            return "updates are masked, but scores are not, and sums can expose owners" if is_masked else ""
+            return "updates are masked, but scores are not, and sums can show if an image was used" if is_masked else ""
         budget = f" (epsilon {privacy['epsilon']:g}, delta {privacy['delta']:g})" if with_budget else ""
         if (unit := privacy.get("unit", "client")) != "client":
             masked = ", and updates are masked" if is_masked else ""

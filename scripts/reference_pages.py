@@ -123,6 +123,7 @@ instead:
 | test images with a near-duplicate, or without one | withholds both counts |
 | images with a label, or without it | withholds its mean AUC |
 | the patients in an owner's test | withholds that owner's part of the verdict |
+| images that a model chose for labelling, random ones, or the others | withholds all three counts |
 | unreadable files; with `start_from`, new images or those left out of the test | sends 0, so the run does not warn |
 
 Here *patients* means any kind of [group](../data.md#patients-and-splits). If the groups differ in size, the site uses

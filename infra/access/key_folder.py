@@ -165,7 +165,7 @@ class KeyFolder:
         invitation = Invitation(
             invitation=1, site=site, role=role, bus=env["QUORATE_BUS"], state=env["QUORATE_STATE"], s3=public.s3_url,
             ca=public.ca, password=env["QUORATE_REDIS_PASSWORD"], key=env["QUORATE_WORKER_KEY"],
-            classes=self._classes(),
+            classes=self.classes(),
         )  # fmt: skip
         invitation.save(self.invitation_of(site), f"Keep this file secret. It works once: {join_command(site, role)}")
 
@@ -173,7 +173,8 @@ class KeyFolder:
         """Put the classes of the federation into all later invitations."""
         write_whole(self.path / CLASSES, "\n".join(classes).encode())
 
-    def _classes(self) -> tuple[str, ...]:
+    def classes(self) -> tuple[str, ...]:
+        """Return those of the federation; empty if it has named none."""
         file = self.path / CLASSES
         return tuple(file.read_text(encoding="utf-8").split("\n")) if exists(file) else ()
 

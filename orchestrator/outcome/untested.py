@@ -26,8 +26,9 @@ CAUSES: dict[Cause, tuple[str, str]] = {
         "hold out other patients, or give no split",
     ),
     "unknown": (
-        "there are too few images or groups, a given split has none, or an earlier model has learned from all",
-        "add images of new patients or groups",
+        "a site holds back a tiny test, there are too few images or groups, a given split has none, or an earlier "
+        "model has learned from all",
+        "label images of new patients or groups for the test",
     ),
 }
 """Why there is no test image, and the cure."""

@@ -56,9 +56,11 @@ def check_sites(experiment: Experiment, findings: Findings) -> None:
             findings.warnings.append(warning)
             findings.urgent.add(warning)
     _compare_objectives(experiment, announced_objectives(environment, set(experiment.sites) & set(sites)), findings)
-    _compare_classes(experiment, announced(environment, set(experiment.sites) & set(sites)), findings)
+    terms = announced_terms(environment, sites)
+    hold_back = [site for site in experiment.sites if site in terms and terms[site].policy.level == "masks"]
+    _compare_classes(experiment, announced(environment, set(experiment.sites) & set(sites)), findings, hold_back)
     if not experiment.evaluate.all_images:
-        _compare_terms(experiment, announced_terms(environment, sites), online, findings)
+        _compare_terms(experiment, terms, online, findings)
 
 
 def checked_sites(experiment: Experiment) -> Findings:
@@ -120,15 +122,17 @@ def _compare_objectives(experiment: Experiment, objectives: Mapping[str, Objecti
             findings.urgent.add(warning)
 
 
-def _compare_classes(experiment: Experiment, sites: SiteClasses, findings: Findings) -> None:
-    """Note who has which class. sites: those that have announced their classes."""
+def _compare_classes(
+    experiment: Experiment, sites: SiteClasses, findings: Findings, hold_back: Collection[str] = ()
+) -> None:
+    """Note who has which class. sites: those that have announced their classes. hold_back: all but their rare ones."""
     silent, named = sorted(set(experiment.sites or ()) - set(sites)), experiment.model.classes
     for number, line in enumerate(overview(sites)):
         findings.add_fact(line, is_main=number < _MAIN_LINES)
     if sites and silent:
         findings.add_fact(f"classes unknown until the run begins: those of {listed(silent)}")
     if not silent:  # another site may have the class too
-        lone = lone_class_warnings(sites, named, are_labels=experiment.objective == "multi_label")
+        lone = lone_class_warnings(sites, named, are_labels=experiment.objective == "multi_label", hold_back=hold_back)
         findings.warnings += (f"as of each worker's last start, {warning}" for warning in lone)
     findings.warnings += _vote_warnings(experiment, sites)
     for site, classes in sorted(sites.items()):

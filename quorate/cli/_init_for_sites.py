@@ -36,8 +36,8 @@ def write_experiment(target: Path, training: Training, only: Container[str] = ()
     """
     found = training.read_public()
     environment = _coordinator_settings()
-    members = KeyFolder(Path(environment.keys)).sites()
-    members = {name: member for name, member in members.items() if not only or name in only}
+    keys = KeyFolder(Path(environment.keys))
+    members = {name: member for name, member in keys.sites().items() if not only or name in only}
     joined = {name: member for name, member in members.items() if member.has_joined}
     sites = _sites_among(joined)
     told = announced_terms(environment, sites)
@@ -57,6 +57,7 @@ def write_experiment(target: Path, training: Training, only: Container[str] = ()
             training.backbone,
             masks=not no_masks,
             classes=len(classes),
+            named=keys.classes(),
             method=training.method,
             objective=objective,
             private=private,

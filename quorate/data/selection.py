@@ -5,8 +5,10 @@ train. An empty cell marks a label that existed before, which keeps its role.
 """
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+
+from quorate.schemas.policy import MASKS_MIN_COUNT
 
 SELECTION_COLUMN = "selection"
 RANDOM = "random"
@@ -35,6 +37,8 @@ class Tested:
 
     def __str__(self) -> str:
         noisy = f", {self.with_noise:,} under noise" if self.with_noise < self.others else ""
+        if 0 < self.drawn + self.others < MASKS_MIN_COUNT:
+            noisy += ", none at the level masks"
         if self.drawn:
             return f"{self.drawn:,} test in every run, and so do about {self.others:,} of the others{noisy}"
         return f"about {self.others:,} will test{noisy}, or {self.with_folds:,} if the run can cross-validate"
@@ -46,3 +50,22 @@ def labels_tested(selections: Iterable[str]) -> Tested:
     fair = counts[RANDOM] + counts[""]
     others = min(fair // 2, round((fair + counts[ACTIVE]) / 5))
     return Tested(counts[TEST], others, others if counts[TEST] else fair, round(fair / 5))
+
+
+def tested_with_masks(rows: Sequence[tuple[str, str]], fewest: int) -> tuple[int, list[str]]:
+    """Return about how many labels test at a site with the level `masks`, and the classes that it leaves out.
+
+    rows: the class, empty if it is still open, and the selection of each label. fewest: the site's smallest count.
+    """
+    whole = labels_tested(selection for _, selection in rows)
+    share = whole.others / max(1, sum(selection in (RANDOM, "") for _, selection in rows))
+    tests = {ACTIVE: 0, TEST: 1}
+    trains = {ACTIVE: 1, TEST: 0}
+    total = Counter(name for name, _ in rows if name)
+    training = dict.fromkeys(total, 0.0)
+    for name, selection in rows:
+        if name:
+            training[name] += trains.get(selection, 1 - 2 * share)  # as many validate as test
+    rare = sorted(name for name in total if (round(training[name]) or total[name]) < fewest)
+    tested = round(sum(tests.get(selection, share) for name, selection in rows if name not in rare))
+    return (tested if tested >= fewest else 0), rare

@@ -14,6 +14,7 @@ from quorate.schemas.events import ContinuedEvent, StartedEvent, first
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.label_origins import label_origins
 from quorate.schemas.from_events.protection import about_levels
+from quorate.schemas.names import unknown_names
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores._paired import Difference
@@ -22,6 +23,10 @@ _LONGEST_LIST = 44
 """Characters of a list of names. Those that do not fit are counted."""
 _MOST_SITES = 8
 _UNKNOWN = "Not on record."
+_ONLY_MASKS = (
+    "Updates are masked: the coordinator sees only their sum over several owners. That sum can still show whether an "
+    "image was used, and its label. Scores are not masked."
+)
 
 
 def points(report: Report, events: Sequence[Event], evaluations: Evaluations) -> list[Point]:
@@ -56,11 +61,11 @@ def _model(report: Report, evaluations: Evaluations, earlier: str) -> str:
 
 
 def _backbone(experiment: Mapping[str, Any]) -> str:
-    """Its name, without the path or the module that only this machine knows."""
+    """Its name, without its revision, or the path or the module that only this machine knows."""
     backbone = experiment.get("model", {}).get("backbone", {})
     params = backbone.get("params", {})
     name = str(params.get("repo") or params.get("model") or backbone.get("name", ""))
-    return name.replace(":", "/").rpartition("/")[2]
+    return name.replace(":", "/").rpartition("/")[2].partition("@")[0]
 
 
 def _images(report: Report, started: StartedEvent, evaluations: Evaluations) -> Iterator[str]:
@@ -80,8 +85,20 @@ def _images(report: Report, started: StartedEvent, evaluations: Evaluations) -> 
         yield f"{counted(images, 'image')} of {owners}."
         origins = label_origins(splits.values())
         yield origins.sentence() if origins else "How they were chosen is not on record."
+        yield from _held_back(report, evaluations)
         if report.cross_validated and report.version:
             yield "They took turns to test, each while it was left out of the training."
+
+
+def _held_back(report: Report, evaluations: Evaluations) -> Iterator[str]:
+    """A site at the level `masks` does not tell what it leaves out. A missing class or test is the only sign."""
+    lacking = {site for site, test in evaluations.tests.items() if len(test.classes) < len(evaluations.classes)}
+    lacking |= {evaluations.site_of(owner) for owner, split in evaluations.clients.items() if split.get("test") == 0}
+    if sites := sorted(site for site in lacking if report.levels.get(site) == "masks"):
+        yield f"More may have labels: for privacy, rare classes and tiny tests are left out at {listed(sites, 3)}."
+        known = [name for test in evaluations.tests.values() for name in test.classes]
+        if known and not report.missing and (absent := unknown_names(evaluations.classes, known)):
+            yield f"The run had no image of {listed(absent, 3)}."
 
 
 def _joining(report: Report) -> Iterator[str]:
@@ -136,10 +153,12 @@ def protection(report: Report, started: StartedEvent) -> Iterator[str]:
     if has_noise:
         spent = f": {report.privacy}" if report.privacy else ""
         yield f"Added noise limits what the model reveals (differential privacy{spent})."
-    if promise := started.with_split_numbers(report.split_numbers).protection_in_words(with_budget=not report.privacy):
+    started = started.with_split_numbers(report.split_numbers)
+    if is_masked and not (has_noise or started.has_split_numbers or started.has_coarse_numbers):
+        yield _ONLY_MASKS
+    elif promise := started.protection_in_words(with_budget=not report.privacy):
         yield sentence(promise)
-    if is_masked:
-        yield "Masks let the coordinator see only sums over several owners."
+        yield from ["Masks let the coordinator see only sums over several owners."] if is_masked else []
     elif experiment.get("sites") and not has_noise:
         yield "No masks or noise hid these, so they can show the coordinator whether an image was used, and its label."
     yield from filter(None, [levels])

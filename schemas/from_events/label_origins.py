@@ -13,11 +13,10 @@ class LabelOrigins:
     other: int
 
     def sentence(self) -> str:
-        """Return it in words, for a reader outside the field."""
-        total = self.chosen + self.drawn + self.other
-        said = [f"Of the {total:,} labelled images, {self.drawn:,} were drawn at random."]
+        """Return it in words, for a reader outside the field. It follows the number of images."""
+        said = [f"Of these, {self.drawn:,} were drawn at random."] if self.drawn else []
         if self.chosen:
-            said.append(f"A model chose {self.chosen:,} as hard to tell apart, and no score rests on these.")
+            said.append(f"A model chose {self.chosen:,} as worth a label, and no score rests on those.")
         if self.other:
             said.append(f"How the other {self.other:,} were chosen is not on record.")
         return " ".join(said)

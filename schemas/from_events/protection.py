@@ -30,7 +30,7 @@ def by_level(levels: Mapping[str, Level], most: int | None = 8) -> str:
 def about_levels(experiment: Mapping[str, Any], levels: Mapping[str, Level], most: int | None) -> str:
     """Return a line on the levels of the sites, or on what real ones would add to a simulation; else nothing."""
     if levels:
-        return f"Levels: {by_level(levels, most)}. No level hides taking part, or timing."
+        return f"Each site set its protection: {by_level(levels, most)}. Nothing hides who took part, or when."
     is_plain_simulation = experiment.get("data") and not experiment.get("privacy")
     return "This simulation adds no noise. Real sites will, by default." if is_plain_simulation else ""
 

@@ -38,7 +38,10 @@ class MoreLabels:
 
 
 def lacking(report: Report) -> MoreLabels | None:
-    """Return what the test of a run lacks."""
+    """Return what the test of a run lacks, also if it has no images."""
+    has_no_test = report.headline.unstated == "untested" and report.untested and report.untested.owners
+    if has_no_test and report.objective == "single_label" and report.accuracy.mean is None:
+        return more_labels(Headline(score=_UNKNOWN))
     return more_labels(report.headline, is_cross_validated=bool(report.cross_validated))
 
 

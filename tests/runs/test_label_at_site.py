@@ -69,6 +69,7 @@ def test_an_invitation_brings_the_classes_and_the_advice_is_to_join():
     fill_in()
     advice = said("label archive --answers batch.csv")
     assert "quorate join north.invitation archive" in advice and "quorate run" not in advice
+    assert "0 to 4 will test" in advice  # the site has no level yet
 
 
 @pytest.mark.parametrize("options", ["--classes amber,blue", "--classes amber --public 127.0.0.1:1"])
@@ -97,6 +98,14 @@ def test_the_command_and_the_page_of_a_site_do_not_advise_to_train_alone():
     with opened(ARCHIVE) as session:
         state = PageState(session, next_step(session, ARCHIVE)).current()["state"]
     assert "coordinator" in state["advice"] and not state["commands"]
+
+
+@pytest.mark.parametrize(("level", "facts"), [("masks", ["none will test", "--test N"]), ("noise", ["about 1 will"])])
+def test_the_forecast_is_for_the_level_of_the_site(level, facts):
+    labelled_archive()
+    said(f"init archive --site --protection {level}")
+    forecast = said("label archive --next batch.csv").partition("of 30 labels")[2]
+    assert all(fact in forecast for fact in facts) and "cross-validate" not in forecast
 
 
 def test_a_site_with_noise_learns_that_it_must_confirm_a_new_class():

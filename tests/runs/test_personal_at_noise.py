@@ -126,7 +126,7 @@ def test_only_the_export_of_a_named_owner_holds_anything_exact(sites: Federation
 @pytest.mark.parametrize("more", [(), ("--owner", "north")], ids=["joint", "personal"])
 def test_a_card_says_what_left_this_site_and_names_its_level(sites: Federation, tmp_path: Path, more: tuple) -> None:
     card = _card(tmp_path / "export", *more)
-    assert "Levels: noise at north." in card and "could get from this site:" in card
+    assert "protection: noise at north." in card and "could get from this site:" in card
     assert AT_NOISE[1].what in card and DISCLOSURES[0].what not in card and ENCODED.what not in card
 
 

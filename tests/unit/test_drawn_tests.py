@@ -105,7 +105,9 @@ def test_the_forecast_is_what_the_splits_do(rows, tests):
 def test_a_run_knows_how_its_labels_were_chosen():
     owner, _, _ = split([*batches(50, patients=23), *drawn(15), Row("old.png", NAMES[0], "", "r1")])
     splits = [split_of(owner).model_dump(), {"train": 6, "val": 2, "test": 2}]
-    assert label_origins(splits) == LabelOrigins(chosen=40, drawn=25, other=11)
+    idle = len(owner.parts.beside_val) + len(owner.parts.beside_test)  # chosen images of patients that are scored
+    assert idle and label_origins(splits) == LabelOrigins(chosen=40 - idle, drawn=25, other=11)
+    assert 40 - idle + 25 + 1 == split_of(owner).images
     assert label_origins([splits[1], {"uncounted": True}]) is None
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.orchestrator.outcome import summary
-from quorate.reports import plain_text, run_document
+from quorate.reports import next_steps, plain_text, run_document
 from quorate.reports.html.file import notebook_text
 from quorate.reports.html.templates import template
 from quorate.use.export import model_card
@@ -21,9 +21,9 @@ SPLIT = {"train": 48, "val": 6, "test": 6}
 EARLIER = event("continued", run="second", version=9, ancestors=[{"run": "second", "version": 9, "owners": SITES[:3]}])
 
 
-def journal(experiment, *more, split=SPLIT, images=6):
+def journal(experiment, *more, split=SPLIT, images=6, **facts):
     known = {"method": {"name": "logistic"}, "model": {"backbone": {"name": "tiny"}}, **experiment}
-    described = {"clients": dict.fromkeys(SITES, split), "held_out": [], "classes": ["cat", "dog"]}
+    described = {"clients": dict.fromkeys(SITES, split), "held_out": [], "classes": ["cat", "dog"], **facts}
     scores = [event("evaluated", site, 1, accuracy=5 / 6, zero_shot=0.5, examples=images) for site in SITES if images]
     events = [event("started", experiment=known), event("described", **described), *more]
     return [*events, *scores, event("finished", version=1, status="finished")]
@@ -81,6 +81,27 @@ def test_it_says_how_many_images_a_model_chose():
     assert "A model chose 192" in said and "48 were drawn" in said
 
 
+def test_a_run_without_a_test_says_first_how_many_labels_it_needs():
+    events = journal(MASKS, split={"train": 28, "val": 0, "test": 0}, images=0)
+    first = document_of(events).first_screen[0]
+    assert "too small" in first and "390" in first  # 1.96² / (4 · 0.05²) - 1.96² is 380.3
+    step = next(next_steps.after_run(report_of(events), Path("elsewhere"), MASKS))
+    assert step.command == "quorate label FOLDER --test 98"
+
+
+def test_the_backbone_is_named_without_its_revision():
+    backbone = {"name": "siglip", "params": {"repo": "google/siglip-base@7fd15f0689c7"}}
+    said = answers(journal(MASKS | {"model": {"backbone": backbone}}))["Model:"]
+    assert "siglip-base" in said and "7fd1" not in said
+
+
+@pytest.mark.parametrize(("level", "is_named"), [("masks", True), ("none", False)])
+def test_it_names_the_site_that_may_have_left_out_a_class(level, is_named):
+    tests = {site: {"classes": ["cat"] if site == "west" else ["cat", "dog"]} for site in SITES}
+    said = answers(journal(MASKS, tests=tests, levels=dict.fromkeys(SITES, level)))["Images:"]
+    assert ("left out at west." in said) == is_named
+
+
 def test_sites_that_keep_their_counts_get_none():
     said = answers(journal(NOISE, split={"uncounted": True}, images=0))["Images:"]
     assert re.findall(r"\d+", said) == ["4"] and "do not tell" in said
@@ -88,7 +109,11 @@ def test_sites_that_keep_their_counts_get_none():
 
 @pytest.mark.parametrize(
     ("experiment", "facts"),
-    [(MASKS, ["are masked", "can expose"]), (NOISE, ["noise", "epsilon 8"]), ({"sites": SITES}, ["No masks or noise"])],
+    [
+        (MASKS, ["are masked", "can still show"]),
+        (NOISE, ["noise", "epsilon 8"]),
+        ({"sites": SITES}, ["No masks or noise"]),
+    ],
 )
 def test_it_says_what_protected_the_sites(experiment, facts):
     said = answers(journal(experiment))["Protection:"]

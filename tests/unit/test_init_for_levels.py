@@ -49,6 +49,13 @@ def refused(*words):
     return str(error)
 
 
+def test_the_run_gets_the_classes_that_the_federation_has_named(sites, keys):
+    named = ("monocyte", 'large, "atypical"', "{näevus}: #1", "no")
+    keys.name_classes(named)
+    sites(MASKS, MASKS, MASKS)
+    assert written()[0].model.classes == named
+
+
 @pytest.mark.parametrize(
     ("terms", "has_noise", "has_masks"),
     [

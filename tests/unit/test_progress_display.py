@@ -270,7 +270,7 @@ def test_a_paused_run_names_its_limit() -> None:
 @pytest.mark.parametrize(
     ("masked", "private", "said"),
     [
-        (True, False, "updates are masked, but scores are not, and sums can expose owners"),
+        (True, False, "updates are masked, but scores are not, and sums can show if an image was used"),
         (True, True, "updates are masked, and the model is private (epsilon 8, delta 1e-05)"),
         (False, True, "the model is private (epsilon 8, delta 1e-05), but updates are not masked"),
     ],

@@ -39,6 +39,13 @@ def test_no_name_is_guessed_without_a_reason_and_named_classes_are_meant():
     assert not list(lone_class_warnings(sites, named=sites["a"])) and not list(lone_class_warnings({"a": sites["a"]}))
 
 
+@pytest.mark.parametrize(("own", "other"), [("monocyte", "eosinophil"), ("monocyte", "lymphocyte")])
+def test_a_class_that_another_site_may_hold_back_is_not_taken_for_a_wrong_name(own, other):
+    sites = {"east": [own, "neutrophil"], "north": [other, "neutrophil"]}
+    assert list(lone_class_warnings(sites)) and not list(lone_class_warnings(sites, hold_back=sites))
+    assert LINE in next(lone_class_warnings(SITES, hold_back=SITES))
+
+
 def test_many_sites_with_many_long_names_give_a_few_short_lines():
     sites = {f"s{i}": [f"{i}-{j}" + "x" * 150 for j in range(3)] for i in range(12)}
     lines = [*overview(sites), *lone_class_warnings(sites)]

@@ -149,7 +149,8 @@ def _has_model(task: Task, resources: Resources, site: Site) -> bool:
 def split_of(owner: Owner) -> Split:
     """The numbers of an owner's images."""
     parts = owner.parts
-    selected = Counter(owner.images.selection)
+    words = owner.images.selection
+    selected = Counter(words[i] for part in (parts.train, parts.val, parts.test) for i in part.tolist() if words)
     return Split(
         train=len(parts.train),
         val=len(parts.val),

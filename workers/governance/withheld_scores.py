@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from quorate.schemas import disclosure
 from quorate.schemas.disclosure import MOST_REVEALING, Disclosure, ExperimentJson
 from quorate.schemas.listed_parts import listed, listed_part
-from quorate.schemas.messages import ClientResult, Description, Manifest, TaskFailure
+from quorate.schemas.messages import ClientResult, Description, Manifest, Split, TaskFailure
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import keeps_scores
 from quorate.schemas.scores._trust import FOUND, SEARCHED
@@ -66,14 +66,26 @@ def allowed_part(result: ClientResult, policy: Policy, experiment: ExperimentJso
 
 
 def _warned_counts(description: Description, policy: Policy) -> dict[str, object]:
-    """The fields with counts that a run only warns of. A small count becomes 0, which gives no warning."""
+    """The fields with counts that a run only reports. A small count becomes 0, which reports nothing."""
 
     def told(count: int) -> int:
         return 0 if policy.is_too_few(count) else count
 
     if changes := description.split_changes:
         changes = changes.model_copy(update={"new": told(changes.new), "not_tested": told(changes.not_tested)})
-    return {"skipped": told(description.skipped), "split_changes": changes}
+    return {
+        "skipped": told(description.skipped),
+        "split_changes": changes,
+        "clients": {name: _without_small_origins(own, policy) for name, own in description.clients.items()},
+        "held_out": {name: _without_small_origins(own, policy) for name, own in description.held_out.items()},
+    }
+
+
+def _without_small_origins(split: Split, policy: Policy) -> Split:
+    """All three counts stay at the site, because two of them would give the third away."""
+    origins = {"chosen": split.chosen, "drawn": split.drawn, "earlier": split.earlier}
+    is_small = any(map(policy.is_too_few, origins.values()))
+    return split.model_copy(update=dict.fromkeys(origins, 0)) if is_small else split
 
 
 def _rows_with_small_counts(result: ClientResult, policy: Policy) -> list[Disclosure]:

@@ -95,7 +95,8 @@ def first_warnings(plan: Plan, descriptions: Collection[Description]) -> Iterato
         yield from site_warnings(plan, description)
     classes = {found.site: found.classes for found in descriptions if found.site and _names_classes(found)}
     are_labels = plan.experiment.objective == "multi_label"
-    yield from lone_class_warnings(classes, plan.experiment.model.classes, are_labels=are_labels)
+    hold_back = [found.site for found in descriptions if found.site and found.level == "masks"]
+    yield from lone_class_warnings(classes, plan.experiment.model.classes, are_labels=are_labels, hold_back=hold_back)
     yield from vote_rules.warnings(plan, vote_rules.of_descriptions(descriptions))
     yield from vote_rules.codec_warnings(plan)
     yield from owner_count_warnings(plan, len(vote_rules.of_descriptions(descriptions)))

@@ -34,6 +34,7 @@ WHY_FEDCLIP = (
 
 WITHOUT_INNER_BLOCKS = "\n  inner_blocks: false  # a site's policy allows neither\n  standardise: false"
 CLASSES = "\n  # classes: [CLASS, CLASS]  # then a site with another class cannot take part"
+NAMED_CLASSES = "\n  classes: {}  # as in the invitations; a site with another class cannot take part"
 TEXT = """\
 # `quorate check --verbose` shows all other settings with their defaults.
 name: {name}
@@ -52,6 +53,7 @@ def joint_experiment(
     *,
     masks: bool,
     classes: int = 0,
+    named: Sequence[str] = (),
     method: str | None = None,
     objective: Objective = "single_label",
     private: PrivateRun | None = None,
@@ -62,7 +64,7 @@ def joint_experiment(
 
     masks: with an invited key holder. classes, objective: as the sites have announced them.
     method: if the user has named one. public: the folder of public images, as the file names it.
-    policies: those of the sites. Raises ConfigError.
+    named: the classes of the federation, if it has named any. policies: those of the sites. Raises ConfigError.
     """
     can_spare_a_site = masks and len(sites) > MASKS_FROM and not any(policy.needs_masks for policy in policies)
     has_inner_blocks = all(policy.inner_blocks for policy in policies)
@@ -78,6 +80,9 @@ def joint_experiment(
         "public": public_text(public) if public else "",
         **new_experiment.common_texts(method, backbone or SIGLIP, objective, private),
     }
+    if named and objective == "single_label":
+        parts["classes"] = NAMED_CLASSES.format(json.dumps(list(named), ensure_ascii=False))
+        classes = len(named)
     if chooses_fedclip:
         parts["method"] += "".join(f"\n# {line}" for line in WHY_FEDCLIP)
     for text in _ever_smaller(parts, classes):

@@ -15,7 +15,7 @@ from quorate.data.findings import Finding
 from quorate.data.reading.part_names import part_named
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.models._base import Backbone
-from quorate.schemas.advice import Flag, advise
+from quorate.schemas.advice import Flag, advise, joined
 from quorate.schemas.base import derive
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.scores._scored import Estimate
@@ -24,6 +24,7 @@ from quorate.use.labelling.assignments import Assignments
 from quorate.use.labelling.at_site import AtSite
 from quorate.use.labelling.batches import ACTIVE, EARLIER, ONE_IN, OPEN, RANDOM, TEST, UNUSABLE, Plan, Statuses
 from quorate.use.labelling.events import Assignment, Entry, Event, Picture, Row
+from quorate.use.labelling.forecast import will_test
 from quorate.use.labelling.history import Step
 from quorate.use.labelling.labels import Labels, Target
 from quorate.use.labelling.learner import Learner
@@ -254,7 +255,7 @@ class Session:
             counts={name: sum(n for own, n in counts.items() if names.get(own) == name) for name in self.classes},
             random=have_labels.count(True),
             random_skipped=have_labels.count(False),
-            testing=self._testing([entry.selection for entry in self._counted.values() if entry.label]),
+            testing=self._testing([entry for entry in self._counted.values() if entry.label]),
             accuracy=self._accuracy,
             is_scoring=is_scoring,
             last=self.labels.images.get(step.keys[0]) if step else None,
@@ -266,10 +267,11 @@ class Session:
         if not self.test:
             new = [selection.RANDOM] * (100 // ONE_IN) + [selection.ACTIVE] * (100 - 100 // ONE_IN)
             has_test = any(entry.selection == selection.TEST for entry in self.labels.entries().values())
-            return "" if has_test else self._testing(new, "new label")
-        words = {image: entry.selection for image, entry in self.labels.entries().items() if entry.label}
-        drawn = {image: selection.TEST for image in self._plan.turns if image in words or image in self._plan.images}
-        return self._testing(list((words | drawn).values()))
+            return "" if has_test else self._testing([Entry("", word) for word in new], "new label")
+        given = {image: entry for image, entry in self.labels.entries().items() if entry.label}
+        turns = (image for image in self._plan.turns if image in given or image in self._plan.images)
+        drawn = {image: Entry(given.get(image, Entry()).label, selection.TEST) for image in turns}
+        return self._testing(list((given | drawn).values()))
 
     def cost_of_test(self) -> list[str]:
         """Return a line if the answers to the batch will take labels that exist out of training."""
@@ -298,13 +300,13 @@ class Session:
         self._scorer.shutdown(cancel_futures=True)
         self._counted = self.labels.entries()
 
-    def _testing(self, selections: Sequence[str], noun: str = "label") -> str:
+    def _testing(self, entries: Sequence[Entry], noun: str = "label") -> str:
         if self._has_split:
-            drawn = selections.count(selection.TEST)
+            drawn = sum(entry.selection == selection.TEST for entry in entries)
             return advise(
                 "the given split decides the test, and {} has added {}", Flag("test"), counted(drawn, "label")
             )
-        return f"of {counted(len(selections), noun)}, {selection.labels_tested(selections)}" if selections else ""
+        return joined(" ", [f"of {counted(len(entries), noun)},", will_test(entries, self.site)]) if entries else ""
 
     def _open_batch(self, timeout_s: float | None, file: str | None = None) -> Batch | None:
         with self._choosing:

@@ -1,0 +1,38 @@
+"""Three sites at the level `masks` with one batch of 40 labels each, which is too little for a test."""
+
+import re
+
+import pytest
+
+from quorate.reports import run_document
+from quorate.schemas.experiment import Data
+from tests.support.chosen_images import Row, labelled
+from tests.support.hospitals import BACKBONE, SITES, Federation, federated
+from tests.support.masked_sites import enrolled
+
+CLASSES = ("basophil", "eosinophil", "lymphocyte", "monocyte", "neutrophil")
+COUNTS = {"east": (1, 3, 10, 15, 11), "north": (0, 17, 3, 2, 18), "south": (0, 3, 14, 4, 19)}
+
+
+def one_batch(site):
+    labels = [name for name, count in zip(CLASSES, COUNTS[site], strict=True) for _ in range(count)]
+    return [Row(f"{i}.png", label, "active" if i % 5 else "random") for i, label in enumerate(labels)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("named", [None, CLASSES], ids=["found", "named"])
+def test_the_result_says_what_is_missing_and_advises_no_merge(named, tmp_path):
+    settings = enrolled(tmp_path, SITES)
+    for site in SITES:
+        settings[site]["data"] = Data(
+            name="csv", params={"file": str(labelled(tmp_path / "a" / site, one_batch(site)))}
+        )
+    experiment = federated(secure_aggregation=True, model={"backbone": BACKBONE, "classes": named})
+    outcome = Federation(tmp_path, tmp_path / "a", settings=settings).run(experiment)
+    document = run_document.of_run(outcome.report, outcome.events)
+    assert outcome.report.status == "finished" and "too small" in document.first_screen[0]
+    assert not any("site.yaml" in worry for worry in document.worries)
+    said = next(point.text for point in document.points if point.label == "Images:")
+    images, *origins = map(int, re.findall(r"\d+", said.replace("3 owners", "")))
+    assert images == sum(origins) < 120 and "left out at east, north, south" in said
+    assert ("basophil" in said) == bool(named)  # the model has this class, but has learned nothing of it
