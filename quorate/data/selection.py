@@ -53,7 +53,7 @@ def labels_tested(selections: Iterable[str]) -> Tested:
 
 
 def tested_with_masks(rows: Sequence[tuple[str, str]], fewest: int) -> tuple[int, list[str]]:
-    """Return about how many labels test at a site with the level `masks`, and the classes that it leaves out.
+    """Return about how many labels test at a site with the level `masks`, and the classes too rare to learn from.
 
     rows: the class, empty if it is still open, and the selection of each label. fewest: the site's smallest count.
     """
@@ -67,5 +67,7 @@ def tested_with_masks(rows: Sequence[tuple[str, str]], fewest: int) -> tuple[int
         if name:
             training[name] += trains.get(selection, 1 - 2 * share)  # as many validate as test
     rare = sorted(name for name in total if (round(training[name]) or total[name]) < fewest)
+    drawn = Counter(name for name, selection in rows if selection == TEST)
     tested = round(sum(tests.get(selection, share) for name, selection in rows if name not in rare))
+    tested += sum(drawn[name] for name in rare if drawn[name] >= fewest)
     return (tested if tested >= fewest else 0), rare

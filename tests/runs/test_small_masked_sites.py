@@ -36,3 +36,14 @@ def test_the_result_says_what_is_missing_and_advises_no_merge(named, tmp_path):
     images, *origins = map(int, re.findall(r"\d+", said.replace("3 owners", "")))
     assert images == sum(origins) < 120 and "left out at east, north, south" in said
     assert ("basophil" in said) == bool(named)  # the model has this class, but has learned nothing of it
+
+
+@pytest.mark.slow
+def test_images_for_the_test_count_also_if_their_site_cannot_learn_their_class(tmp_path):
+    settings = enrolled(tmp_path, SITES)
+    for site in SITES:
+        rows = one_batch(site) + [Row(f"t{i}.png", "monocyte", "test") for i in range(6)]
+        rows = [row._replace(selection="active") if row.selection == "random" else row for row in rows]
+        settings[site]["data"] = Data(name="csv", params={"file": str(labelled(tmp_path / "a" / site, rows))})
+    outcome = Federation(tmp_path, tmp_path / "a", settings=settings).run(federated(secure_aggregation=True))
+    assert outcome.report.headline.images == 18

@@ -10,7 +10,7 @@ from quorate.schemas.experiment import Data
 from quorate.schemas.from_events.label_origins import label_origins
 from quorate.schemas.messages import Description, Split
 from quorate.schemas.policy import Policy
-from quorate.workers.governance.rare_images import without_rare_images
+from quorate.workers.governance.rare_images import has_rare_images, without_rare_images
 from quorate.workers.governance.withheld_scores import allowed_message
 from tests.support.chosen_images import Row, batches, labelled
 
@@ -21,14 +21,24 @@ FOR_TEST = [row._replace(selection="test") for row in batches(6, prefix="t")]
 
 @pytest.mark.parametrize(
     ("rows", "tested"),
-    [(batches(40), 0), (batches(60), 6), (batches(40) + FOR_TEST, 10), (batches(40) + RARE, 0)],
-    ids=["40 labels", "60 labels", "6 for the test", "a rare class"],
+    [
+        (batches(40), 0),
+        (batches(60), 6),
+        (batches(40) + FOR_TEST, 10),
+        (batches(40) + RARE[:7], 0),
+        (batches(40) + RARE, 10),
+    ],
+    ids=["40 labels", "60 labels", "6 for the test", "a rare class", "a rare class with 6 for the test"],
 )
 def test_the_forecast_is_what_the_site_tests(rows, tested, tmp_path):
     data = Data.model_validate({"name": "csv", "params": {"file": labelled(tmp_path / "a", rows)}})
     left, hidden = without_rare_images(read_owners(data, seed=0, cache=tmp_path / "cache", site="north"), MASKS)
-    assert len(left.clients["north"].parts.test) == tested
-    assert forecast([(row.label, row.selection) for row in rows], MASKS.smallest_count) == (tested, list(hidden))
+    north = left.clients["north"]
+    assert len(north.parts.test) == tested
+    rare = ["rare"] if RARE[0] in rows else []
+    assert forecast([(row.label, row.selection) for row in rows], MASKS.smallest_count) == (tested, rare)
+    assert list(hidden) == ([] if tested else rare) and not has_rare_images([north], MASKS)
+    assert "rare" not in {north.images.classes[label] for label in north.images.labels[north.parts.train]}
 
 
 @pytest.mark.parametrize(("labels", "is_said"), [(40, True), (60, False)])

@@ -2,6 +2,8 @@
 
 A sum holds the mean feature of each class, so a class of one patient would show that patient's images. With several
 labels, the same holds for the few images that have a label, that lack it, or for which it is unknown.
+
+The images of `label --test` enter no sum. They stay if there are enough of them, as for any class that none trains on.
 """
 
 from collections import defaultdict
@@ -13,6 +15,7 @@ import numpy as np
 
 from quorate.data.images import NO_CLASS, Images, Indices
 from quorate.data.label_matrix import label_matrix, present_classes
+from quorate.data.selection import TEST
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.schemas.objective import ABSENT, PRESENT, UNKNOWN
 from quorate.schemas.policy import Policy
@@ -53,13 +56,22 @@ def _too_rare(owners: Sequence[Owner], policy: Policy) -> list[set[int]]:
     for owner in owners:
         parts = (owner.parts.train, owner.parts.val, owner.parts.test)
         small = [part for part in parts if policy.is_too_few(len(part))]
-        of_rare_kinds = [images for kind, images in _kinds(owner.images) if kind in rare]
+        drawn = [image for image, selection in enumerate(owner.images.selection) if selection == TEST]
+        for_test = np.intersect1d(drawn, owner.parts.test)
+        of_rare_kinds = [
+            images[~np.isin(images, for_test)] if rare[kind] else images
+            for kind, images in _kinds(owner.images)
+            if kind in rare
+        ]
         found.append({image for images in (*small, *of_rare_kinds) for image in images.tolist()})
     return found
 
 
-def _rare_kinds(owners: Sequence[Owner], policy: Policy) -> set[Kind]:
-    """Each sum holds all owners of the site, so they count together. A kind that none trains on counts all images."""
+def _rare_kinds(owners: Sequence[Owner], policy: Policy) -> dict[Kind, bool]:
+    """The rare kinds, and whether each has training images.
+
+    Each sum holds all owners of the site, so they count together. A kind that none trains on counts all images.
+    """
     in_all = defaultdict[Kind, set[object]](set)
     in_training = defaultdict[Kind, set[object]](set)
     for owner in owners:
@@ -67,7 +79,8 @@ def _rare_kinds(owners: Sequence[Owner], policy: Policy) -> set[Kind]:
         for kind, images in _kinds(owner.images):
             in_all[kind].update(patients[image] for image in images)
             in_training[kind].update(patients[image] for image in np.intersect1d(images, owner.parts.train))
-    return {kind for kind in in_all if policy.is_too_few(len(in_training[kind] or in_all[kind]))}
+    rare = [kind for kind in in_all if policy.is_too_few(len(in_training[kind] or in_all[kind]))]
+    return {kind: bool(in_training[kind]) for kind in rare}
 
 
 def _patients(images: Images) -> list[object]:

@@ -30,7 +30,7 @@ def will_test(rows: Sequence[tuple[str, str]], site: AtSite | None) -> str:
 
 def _with_masks(rows: Sequence[tuple[str, str]], fewest: int) -> str:
     tested, rare = tested_with_masks(rows, fewest)
-    left_out = f"; runs leave out {listed(rare)}, because a class needs {fewest} images to learn from" if rare else ""
+    left_out = f"; no run learns {listed(rare)} here, because a class needs {fewest} training images" if rare else ""
     if tested:
         return f"about {tested:,} will test{left_out}"
     too_few = f"none will test, because this site holds back a test of fewer than {fewest} images"

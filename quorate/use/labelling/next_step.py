@@ -68,4 +68,7 @@ def _at_site(session: Session, site: AtSite, source: Path, reading: Sequence[Fla
     if site.invitation:
         return NextStep("to take part:", [Command("join", site.invitation)])
     join = Command("join").quoted
-    return NextStep(advise("the site's next run has these labels: keep {} running, and tell the coordinator", join))
+    text = advise("the site's next run has these labels: keep {} running, and tell the coordinator", join)
+    if site.data.policy.level == "masks" and site.run:
+        text = advise("{}; that run will wait for your {}", text, Command("approve").quoted)
+    return NextStep(text)
