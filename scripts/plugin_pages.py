@@ -115,7 +115,8 @@ paper.
 
 Figures are paired differences over five seeds, ± half the 95 % interval, not corrected for multiple comparisons.
 `python -m benchmarks.study --stored fedprox` prints that study's setting, tables and machine, and
-`make bench-methods METHOD=fedprox` measures it again.
+`make bench-methods METHOD=fedprox` measures it again. Where a partition divides the icons, the stored figures come from
+a split with styles of one drawing on both sides. Those accuracies may be too high, and a new measurement can differ.
 
 ### Differential privacy
 

@@ -47,7 +47,7 @@ def test_a_finished_run_says_what_it_did(expected: Any) -> None:
     assert (result.accuracy, result.personal) == (expected["accuracy"], expected["personal"])
     for found, then in zip(result.questions, expected["questions"], strict=True):
         assert {key: found[key] for key in then} == pytest.approx(then)
-    assert "north" in command("report", "finished").partition("Images:")[2].partition("Did joining")[0]
+    assert "\nnorth " in command("report", "finished", "--verbose")
     command("audit", "finished")
 
 
