@@ -78,9 +78,22 @@ def _likeness(outlines: bytes) -> Matrix:
     return best / np.float32(LENGTH**2)
 
 
+def _crowd(likeness: Matrix, labels: Indices) -> Matrix:
+    """How alike each image is to the crowd around it.
+
+    Half of its class is a crowd too. Otherwise a small class of round cells would pass for copies of one picture.
+    """
+    crowd = np.sort(likeness)[:, -CROWD - 1]
+    for label in np.unique(labels):
+        own = np.flatnonzero(labels == label)
+        in_class = np.sort(likeness[np.ix_(own, own)])[:, -(len(own) // 2) - 1]
+        crowd[own] = np.maximum(crowd[own], in_class)
+    return crowd
+
+
 def _pairs(likeness: Matrix, labels: Indices) -> Indices:
     """The places of each two images that are near copies: (pairs, 2)."""
-    crowd = np.partition(likeness, -CROWD - 1)[:, -CROWD - 1, None]
+    crowd = _crowd(likeness, labels)[:, None]
     may_pair = (labels[:, None] == labels) & ~np.eye(len(labels), dtype=np.bool_)
 
     def links(near: float, closer: float) -> Mask:

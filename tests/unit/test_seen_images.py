@@ -146,6 +146,29 @@ def test_independent_pictures_are_no_near_copies(tmp_path):
     assert with_near_copies(images, tmp_path, {}).copies == images.copies
 
 
+def test_a_small_class_of_similar_cells_is_no_set_of_near_copies(tmp_path):
+    random = np.random.default_rng(0)
+    disc = np.hypot(*np.mgrid[-16:16, -16:16]) < 9
+    pictures = {f"round/{i}.png": 60 + 120 * disc + random.normal(0, 15, disc.shape) for i in range(12)}
+    pictures |= {f"other/{i}.png": random.uniform(0, 255, disc.shape) for i in range(40)}
+    for name, pixels in pictures.items():
+        (tmp_path / "images" / name).parent.mkdir(parents=True, exist_ok=True)
+        Image.fromarray(pixels.clip(0, 255).astype(np.uint8)).save(tmp_path / "images" / name)
+    images = read_images(Data(params={"root": str(tmp_path / "images"), "layout": ["{class}/*"]}), tmp_path)
+    images = replace(with_copies(images, tmp_path), copies=tuple(pictures))
+    assert len(set(with_near_copies(images, tmp_path, {}).copies)) == 52
+
+
+def test_a_chosen_image_trains_although_it_looks_like_a_test_image(tmp_path):
+    film(tmp_path / "images", range(16))
+    splitter = Splitter(Data(params={"root": str(tmp_path / "images")}), 0)
+    images = read_images(splitter.data, tmp_path)
+    selection = tuple("active" if i % 4 else "test" for i in range(len(images)))
+    images = splitter.with_copies(replace(images, selection=selection), tmp_path)
+    found = sides(later_task(splitter, images))
+    assert [found.get(path) for path in images.paths] == ["test" if own == "test" else "train" for own in selection]
+
+
 def test_with_privacy_the_side_of_an_image_depends_only_on_its_hash_and_the_secret(tmp_path):
     scenes = film(tmp_path / "images", range(8))
     splitter = Splitter(Data(params={"root": str(tmp_path / "images")}), 0, independent=True, secret=7)

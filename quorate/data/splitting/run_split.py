@@ -14,6 +14,7 @@ from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import with_copies
 from quorate.data.images import Images
 from quorate.data.near_copy_sets import with_near_copies
+from quorate.data.selection import TEST
 from quorate.data.splitting.drawn_tests import drawn_files, with_drawn_tests
 from quorate.data.splitting.fold_records import drawn_folds, with_folds, with_more_training
 from quorate.data.splitting.owners import Owner, Owners, owners_of
@@ -88,10 +89,12 @@ class Splitter:
         """The images with the copies that stay in one part.
 
         Near copies count only where they can move: a split that is fixed would lose the test images that only look
-        alike. With privacy they do not count either, because whether two are near copies depends on all the others.
+        alike. `quorate label` fixes sides too, and would lose the labels that a model chose. With privacy they do not
+        count either, because whether two are near copies depends on all the others.
         """
         images = with_copies(images, cache)
-        if self.independent or self._is_fixed(images):
+        has_fixed_sides = TEST in images.selection or not images.may_test.all()
+        if self.independent or self._is_fixed(images) or has_fixed_sides:
             return images
         return with_near_copies(images, cache, _sides_in(earlier) if earlier else {})
 
