@@ -258,10 +258,11 @@ def _held_out(report: Report, model: str) -> Iterator[str]:
 def _chosen(report: Report) -> Iterator[str]:
     """The version that validation chose, if owners are held out. Papers report that one for them, and not the last.
 
-    It does not suit personal models, which are kept only for the last version.
+    It does not suit personal models, which are kept only for the last version. Version 0 is the untrained model,
+    whose scores the result already has.
     """
     best = report.best
-    if best and best.held_out and best.version != report.version and measure_of(report) == "accuracy":
+    if best and best.held_out and best.version not in (0, report.version) and measure_of(report) == "accuracy":
         each = listed([f"{name} {percent(accuracy)}" for name, accuracy in best.held_out.items()], MOST_NAMED // 2)
         chosen = advise("Version {} did best on the validation images, and {} uses it", best.version, Flag("best"))
         yield f"These scores are of the last version. {chosen}: {percent(best.mean)}, and held out {each}."

@@ -224,7 +224,7 @@ def test_a_renamed_run_is_called_by_its_present_name(project):
     Path("runs/first").rename("runs/kept")
     for said in (command("report", "kept"), command("report", "kept", "--verbose"), command("runs")):
         assert "kept" in said and not re.search(r"quorate \w+ first", said)
-    assert "quorate export kept" in command("report", "kept")
+    assert "quorate export kept" in command("report", "kept", "--verbose")
     assert quorate.load("kept").name == "kept"
     assert json.loads(command("evaluate", "kept", "images", "--json"))["model"] == "kept@3"
     with pytest.raises(ConfigError, match="runs/kept"):
