@@ -388,8 +388,9 @@ class Result:
         """
         self._check_unchanged()
         target = Path(path or f"{self.name}.html").expanduser()
+        events = self._events  # first, because it refuses an export
         shown = self._pictures(pictures) if pictures else ()
-        write_page(saved_timeline(self.folder), self._events, target, shown, self.folder)
+        write_page(saved_timeline(self.folder), events, target, shown, self.folder)
         return target
 
     @python_hints()
