@@ -136,7 +136,8 @@ def test_the_report_and_the_card_record_the_level_of_each_site_also_of_a_late_on
     assert "joined" in [event.event for event in outcome.events]
     assert outcome.report.levels == dict.fromkeys(FOUR[:3], "noise") | {"west": "none"}
     for said in accounts_of(outcome, private(), sites.root):
-        assert "noise at east, north and south; none at west" in said and "timing" in said and "Real sites" not in said
+        assert "noise at east, north and south; none at west" in said and "Real sites" not in said
+        assert "who took part, or when" in said
     kept = kept_versions.evaluations_up_to(KeptResults(sites.root / "north"), "r", VERSIONS)
     assert Totals(kept_versions.journal(kept)).levels == {"north": "noise"}
 
