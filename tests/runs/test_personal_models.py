@@ -74,12 +74,13 @@ def exported(result, file, monkeypatch, capsys):
 @pytest.mark.parametrize("method", ["fedavg", "local_only", {"name": "fedavg", "params": {"adapter": "lora"}}])
 def test_an_owner_gets_the_personal_model_whose_score_is_reported(rows, method):
     result = quorate.run(experiment(personal=True), method=method)
+    shared = quorate.load(result.folder, variant="all")
     for row in result.clients:
         files, labels = images(rows, [row["client"]])
         own = quorate.load(result.folder, client=row["client"])
         assert row["personal"] == pytest.approx(np.mean(own.predict(files) == labels))
         assert row["gain"] == pytest.approx(row["personal"] - row["alone"], abs=1e-6)
-        assert not np.allclose(own.predict_proba(files), result.predict_proba(files), atol=0.01)
+        assert not np.allclose(own.predict_proba(files), shared.predict_proba(files), atol=0.01)
     assert result.details.benefit.mean.joint == pytest.approx(result.accuracy)
     assert result.details.benefit.personal.mean.after == pytest.approx(result.personal)
     assert bool(result.questions[2]["not_asked"]) == (method == "local_only")
