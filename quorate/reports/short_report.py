@@ -202,8 +202,12 @@ def waiting_for(waiting: WaitingEvent) -> str:
 
 
 def gravest(report: Report) -> list[str]:
-    """Refusals, and what the sums of a stored run have revealed."""
-    return [*absences.refusals(report.refusals), *stored_exposures.grave(report.warnings)]
+    """Refusals, and what the sums of a stored run have revealed.
+
+    A private run without sites sees all images, so any of its warnings may say that its epsilon does not hold.
+    """
+    warnings = report.warnings if report.privacy and not report.levels else stored_exposures.grave(report.warnings)
+    return [*absences.refusals(report.refusals), *warnings]
 
 
 def worries(report: Report) -> list[str]:

@@ -88,7 +88,7 @@ def test_the_items_decide_the_objective(owners: dict[str, Any], key: str, object
 
     result = quorate.train({name: items(own) for name, own in owners.items()}, classes=list(COLOURS), **QUICK)
     assert result.details.objective == objective
-    assert (f"-> {100 * result.recall:.1f} %" in repr(result)) if key == "caption" else result.recall is None
+    assert (f"recall {100 * result.recall:.1f} %" in repr(result)) if key == "caption" else result.recall is None
     assert recorded(result)["data"]["params"]["roles"]["group"] == ["group"]
 
 
