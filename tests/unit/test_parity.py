@@ -11,6 +11,7 @@ import pytest
 import torch
 from click.testing import CliRunner
 from PIL import Image
+from PIL.PngImagePlugin import PngInfo
 from torch.nn import functional
 
 from benchmarks import parity
@@ -126,7 +127,9 @@ def blurred(tmp_path_factory: pytest.TempPathFactory) -> Path:
             draw = np.random.default_rng([d, c])
             for i in range(20 + 7 * d):
                 pixel = np.clip(np.array(colour) + draw.normal(0, 110, 3), 0, 255).astype(np.uint8)
-                Image.fromarray(np.tile(pixel, (4, 4, 1))).save(root / domain / name / f"{i:03}.png")
+                note = PngInfo()  # clipped colours recur, and a test leaves out the copies of training files
+                note.add_text("Title", f"{domain} {name} {i}")
+                Image.fromarray(np.tile(pixel, (4, 4, 1))).save(root / domain / name / f"{i:03}.png", pnginfo=note)
     return root
 
 
