@@ -27,7 +27,8 @@ def listed_part[Model: BaseModel](model: Model, allowed: Listed) -> Model:
 
 def listed_fields(message: object, allowed: Listed) -> dict[str, Any]:
     """The allowed fields of a model or a dataclass, each with only its allowed parts."""
-    kind, fields = type(message).__name__, vars(message)
+    kind = type(message).__name__
+    fields = vars(message)
     return {name: _listed_value(name, value, allowed) for name, value in fields.items() if (kind, name) in allowed}
 
 

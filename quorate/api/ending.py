@@ -11,7 +11,8 @@ from quorate.schemas.from_events.short_names import shortened
 
 def print_ending(result: Result) -> None:
     """Print the short report on stderr. Steps that only a shell can take are left out."""
-    report, console = shortened(result.details, read_short_names(result.folder)), stderr()
+    report = shortened(result.details, read_short_names(result.folder))
+    console = stderr()
     print_lines(console, "\n".join(["", *summary_lines(report, result.folder, console.width, takes=_is_call)]))
 
 

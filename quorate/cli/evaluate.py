@@ -149,7 +149,8 @@ def _evaluated(
 
     choices, by = take_choices(options), options.pop("by")
     other, group, client = map(options.pop, ("against", "against_group", "against_client"))
-    attaches, is_unseen = options.pop("attach"), options.pop("unseen")
+    attaches = options.pop("attach")
+    is_unseen = options.pop("unseen")
     wanted = Wanted(model, **options)
     with ExitStack() as stack:
         models = [stack.enter_context(opened_model(with_own_model(wanted)))]

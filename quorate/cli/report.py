@@ -99,7 +99,8 @@ def _only_at_site(catalog: RunCatalog, name: str) -> list[dict[str, Any]]:
 
 def _print_run(catalog: RunCatalog, run: RunTimeline, *, verbose: bool) -> None:
     """Print the answer, and with verbose each version and all figures."""
-    console, events = formatting.stdout(), catalog.events(run.run)
+    console = formatting.stdout()
+    events = catalog.events(run.run)
     if run.report is None and run.has_ended:  # it has ended, but only the store has it
         with suppress(RunFailed):  # it was cancelled while no loop was there to record that
             run = run.model_copy(update={"report": summary.build_report(run.run, events, None)})

@@ -44,7 +44,9 @@ def with_near_copies(images: Images, cache: Path, sides: Mapping[str, Hashable])
     compared = _compared(images)
     if len(compared) <= CROWD:
         return images
-    thumbnails, files, sets = Thumbnails(cache), PathList(images.paths).strings, DisjointSets()
+    thumbnails = Thumbnails(cache)
+    files = PathList(images.paths).strings
+    sets = DisjointSets()
     for block in np.array_split(compared, -(-len(compared) // BLOCK)):
         outlines = thumbnails.outlines({images.contents[i]: files[i] for i in block})
         grey = b"".join(outlines.get(images.contents[i], bytes(_OUTLINE_SIDE**2)) for i in block)
@@ -71,7 +73,8 @@ def _likeness(outlines: bytes) -> Matrix:
     lengths = np.linalg.norm(grey, axis=(1, 2), keepdims=True)
     lengths[lengths < FLAT * _OUTLINE_SIDE] = np.inf
     grey = (grey * LENGTH / lengths).round().astype(np.float32)
-    rows, best = grey.reshape(len(grey), -1), np.zeros((len(grey),) * 2, np.float32)
+    rows = grey.reshape(len(grey), -1)
+    best = np.zeros((len(grey),) * 2, np.float32)
     for side in (grey, grey.mT):
         for turned in (side, side[:, ::-1], side[:, :, ::-1], side[:, ::-1, ::-1]):
             np.maximum(best, turned.reshape(rows.shape) @ rows.T, out=best)

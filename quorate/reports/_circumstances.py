@@ -31,7 +31,8 @@ _ONLY_MASKS = (
 
 def points(report: Report, events: Sequence[Event], evaluations: Evaluations) -> list[Point]:
     """Return them. A run with a single owner is not asked about joining."""
-    started, earlier = first(events, StartedEvent), first(events, ContinuedEvent)
+    started = first(events, StartedEvent)
+    earlier = first(events, ContinuedEvent)
     is_alone = len(evaluations.clients) == 1 and len(started.experiment.get("sites") or ()) < 2
     return [
         Point("Model:", _model(report, evaluations, earlier.run or started.earlier)),
@@ -121,7 +122,8 @@ def _joining(report: Report) -> Iterator[str]:
     for personal in (topic.personal.mean for topic, _ in answers if topic.personal and topic.personal.mean):
         if _answer(personal) != _answer(gain):
             yield f"{_answer(personal)} with a personal model for each owner ({_gain(personal)})."
-    fewest, owners = min(len(topic.joint.owners) for topic, _ in answers), len(report.accuracy.final)
+    fewest = min(len(topic.joint.owners) for topic, _ in answers)
+    owners = len(report.accuracy.final)
     if 0 < fewest < owners:
         yield f"Some of this covers only {fewest:,} of {owners:,} owners."
 
@@ -140,7 +142,8 @@ def _gain(mean: Difference, unit: str = "") -> str:
 def protection(report: Report, started: StartedEvent) -> Iterator[str]:
     """Yield what has left the owners, what hid it, and what each site had demanded."""
     experiment = started.experiment
-    is_masked, has_noise = experiment.get("secure_aggregation"), experiment.get("privacy")
+    is_masked = experiment.get("secure_aggregation")
+    has_noise = experiment.get("privacy")
     levels = about_levels(experiment, report.levels, _MOST_SITES) if report.version else ""
     if not experiment:
         yield _UNKNOWN
@@ -166,7 +169,8 @@ def protection(report: Report, started: StartedEvent) -> Iterator[str]:
 
 def _newcomers(started: StartedEvent, earlier: ContinuedEvent) -> Iterator[str]:
     """Without noise, the difference between the masked sums of two runs shows a site that only the later one has."""
-    experiment, before = started.experiment, next(iter(earlier.ancestors), None)
+    experiment = started.experiment
+    before = next(iter(earlier.ancestors), None)
     has_exact_sums = experiment.get("secure_aggregation") and not experiment.get("privacy")
     new = [site for site in experiment.get("sites") or () if before and before.owners and not before.has_owner(site)]
     if has_exact_sums and new:

@@ -21,7 +21,8 @@ TAKEN_FOR = 3
 
 def section(report: Report, most: int, *, is_whole: bool) -> Section:
     """Return it, the weakest classes first. most: rows of the open table. is_whole: with all classes and columns."""
-    key, title = "classes", "Classes"
+    key = "classes"
+    title = "Classes"
     tested = weakest_first(report.classes)
     if not tested or report.ranking or report.headline.unstated == "near_copies":
         return Section(key, title)

@@ -23,7 +23,8 @@ _LARGEST_COUNT = 2**53
 
 def section(report: Report, evaluations: Evaluations, most: int) -> Section:
     """Return it, with the weakest owners if there are more than `most`."""
-    scores, measure = owner_scores(report), measure_of(report)
+    scores = owner_scores(report)
+    measure = measure_of(report)
     has_scores = scores.mean is not None and report.headline.unstated != "near_copies"
 
     def row(name: str, before: float | None, after: float | None, mark: str = "") -> Row:

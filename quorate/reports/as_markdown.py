@@ -52,5 +52,6 @@ def code(words: str) -> str:
     """Text from elsewhere as inline code on one line, also if it contains backquotes."""
     line = " ".join(words.split())
     longest = max(map(len, re.findall("`+", line)), default=0)
-    fence, space = "`" * (longest + 1), " " if longest else ""
+    fence = "`" * (longest + 1)
+    space = " " if longest else ""
     return f"{fence}{space}{line}{space}{fence}"

@@ -83,7 +83,8 @@ def _trouble(report: Report) -> Section:
 
 
 def _facts(report: Report, later: Attachment | None) -> Iterator[Fact]:
-    own, scores = report.headline, owner_scores(report)
+    own = report.headline
+    scores = owner_scores(report)
     lacking = not_counting(report.left_out)
     if later:
         yield _fact(f"{later.evaluation.headline.name} on {later.images!r}", later.evaluation.headline)

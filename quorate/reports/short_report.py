@@ -83,7 +83,8 @@ def _has(headline: Headline) -> str:
 
 
 def _own_score(report: Report, method: str) -> str:
-    headline, benefit = report.headline, report.benefit
+    headline = report.headline
+    benefit = report.benefit
     if headline.score is None:
         return f"the model is trained, but {_why_no_score(report)}"
     subject = "the model has"

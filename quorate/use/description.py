@@ -116,7 +116,8 @@ def missing_choice(adapter: Adapter, source: Source, description: Description | 
 
     An export with a single model needs no choice, because whoever wrote it has made one.
     """
-    facts, wanted = adapter.facts, source.wanted
+    facts = adapter.facts
+    wanted = source.wanted
     if description is None or description.is_scored or wanted.group or wanted.client:
         return None
     if source.report is None and _of_export(facts, source) and not is_dir(source.file.parent / CLIENTS):

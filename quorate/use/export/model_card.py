@@ -163,7 +163,8 @@ def write(card: CardData) -> str:
     """The card as Markdown with the header of a model card."""
     facts, report, events = shortened((card.facts, card.report, card.events), short_names_in(card.events))
     card = replace(card, facts=facts, report=report, events=events)
-    evaluations, document = Evaluations(card.events), _document(card)
+    evaluations = Evaluations(card.events)
+    document = _document(card)
     held_out = (evaluations.held_out - {CENTRAL_TEST}) & evaluations.known_at(facts.version).keys()
     urgent = [section for section in document.sections if section.role in ("lead", "worry")]
     paragraphs = [
@@ -221,7 +222,8 @@ def _which(card: CardData) -> list[str]:
 
 def _against_alone(card: CardData) -> Iterator[str]:
     """The score of an exported model of `evaluate.personal`."""
-    report, owner = summary.at_version(card.report, card.events, card.facts.version), card.facts.client or ""
+    report = summary.at_version(card.report, card.events, card.facts.version)
+    owner = card.facts.client or ""
     if report.ranking:
         if report.ranking.personal and (auc := report.ranking.personal.owners.get(owner)):
             yield _PERSONAL.format("a mean AUC", percent(auc.after), percent(auc.before))

@@ -224,7 +224,9 @@ class LabelTable:
         selection = self._cell(cells, SELECTION_COLUMN).lower()
         sha256 = self._cell(cells, HASH_COLUMN).lower()
         if selection not in ("", *WORDS):
-            column, cell, right = SELECTION_COLUMN, selection, ", ".join(WORDS)
+            column = SELECTION_COLUMN
+            cell = selection
+            right = ", ".join(WORDS)
         elif not _HASH.fullmatch(sha256):
             column, cell, right = HASH_COLUMN, sha256, "the hash of the file"
         else:
