@@ -7,9 +7,9 @@ from quorate.orchestrator.outcome._contradictions import contradictions
 from quorate.orchestrator.outcome._sentences import MOST_NAMED, Detail
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.from_events.measure import Measure
 from quorate.schemas.from_events.near_copies import near_copies_at
 from quorate.schemas.scores._trust import Contradiction, NearCopies, Trust
+from quorate.schemas.scores.headline import Measure
 
 MOST_CONTRADICTIONS = 3
 

@@ -6,8 +6,7 @@ from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.retrieval import retrieval_at
 from quorate.schemas.scores.central_test import CENTRAL_TEST
-from quorate.schemas.scores.class_scores import _units
-from quorate.schemas.scores.intervals import share_interval
+from quorate.schemas.scores.intervals import effective_size, share_interval
 from quorate.schemas.scores.overall import FEWEST_OF_OWNER
 
 MOST_NAMED = 3
@@ -58,5 +57,7 @@ def _unsure_scores(evaluations: Evaluations, version: int) -> Iterator[str]:
 def _is_below_zero_shot(evaluations: Evaluations, version: int, owner: str, accuracy: float) -> bool:
     """Whether zero-shot lies above the whole interval of the owner's accuracy, which counts patients and not images."""
     images, pairs = evaluations.examples.get(owner, 0.0), evaluations.grouped_pairs(version, owner)
-    interval = share_interval(accuracy * images, images, pairs) if _units(images, pairs) >= FEWEST_OF_OWNER else None
+    interval = (
+        share_interval(accuracy * images, images, pairs) if effective_size(images, pairs) >= FEWEST_OF_OWNER else None
+    )
     return interval is not None and evaluations.zero_shot.get(owner, 0.0) > max(accuracy, interval.high)

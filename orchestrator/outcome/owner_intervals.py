@@ -1,10 +1,10 @@
 """The 95 % interval of one owner's score, which counts a patient or another group once."""
 
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.from_events.measure import Measure, scores_in
+from quorate.schemas.from_events.measure import scores_in
 from quorate.schemas.from_events.retrieval import mean_recalls
-from quorate.schemas.scores.class_scores import _units
-from quorate.schemas.scores.intervals import auc_interval, share_of
+from quorate.schemas.scores.headline import Measure
+from quorate.schemas.scores.intervals import auc_interval, effective_size, share_of
 from quorate.schemas.scores.ranking import AUC_VARIANCE
 from quorate.schemas.scores.retrieval import ReportedRecalls
 
@@ -18,7 +18,7 @@ def owner_interval(evaluations: Evaluations, version: int, owner: str, measure: 
         score = evaluations.known_at(version).get(owner)
     if score is None or not images:
         return None
-    units = _units(max(1, images), pairs)
+    units = effective_size(max(1, images), pairs)
     if measure == "accuracy":
         found = share_of(round(score * images) / images, units)
     elif measure == "recall":

@@ -4,7 +4,8 @@ from collections.abc import Iterator
 
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.schemas.report import Report
-from quorate.schemas.scores.class_scores import ClassScores, _units
+from quorate.schemas.scores.class_scores import ClassScores
+from quorate.schemas.scores.intervals import effective_size
 from quorate.schemas.scores.noisy import RARELY
 from quorate.schemas.scores.overall import FEWEST_OF_CLASS
 
@@ -49,7 +50,7 @@ def is_weak(scores: ClassScores) -> bool:
 
 def too_rare(report: Report) -> set[str]:
     """Return the classes with too few test images for a warning."""
-    return {c.name for c in report.classes if _units(c.images, c.grouped_pairs) < FEWEST_OF_CLASS}
+    return {c.name for c in report.classes if effective_size(c.images, c.grouped_pairs) < FEWEST_OF_CLASS}
 
 
 def _with_counts(scores: ClassScores) -> str:

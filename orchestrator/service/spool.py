@@ -34,10 +34,9 @@ from quorate.schemas.base import Frozen, canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import still_waiting
 from quorate.schemas.experiment import Experiment, StoredExperiment
-from quorate.schemas.from_events.measure import Measure
 from quorate.schemas.migrations import experiments
 from quorate.schemas.run_records import Event
-from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.headline import Headline, Measure
 from quorate.schemas.waiting import Trouble, WaitingEvent
 
 FOLDER = Path(".quorate/service")

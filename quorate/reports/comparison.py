@@ -28,14 +28,14 @@ from quorate.schemas.from_events._image_sets import ImageSet
 from quorate.schemas.from_events.comparison import ComparedRun, Comparison, Difference, SeedGroup
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.headline import headline_at
-from quorate.schemas.from_events.measure import Measure, measured
+from quorate.schemas.from_events.measure import measured
 from quorate.schemas.from_events.overall import noisy_scores_at
 from quorate.schemas.from_events.retrieval import retrieval_at
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.report import Accuracies
 from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import Event
-from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.headline import Headline, Measure
 from quorate.schemas.scores.intervals import Estimate
 
 LONGEST_NAME = 32

@@ -9,7 +9,8 @@ from quorate.orchestrator.outcome.confidence_intervals import span
 from quorate.reports.document import Document, Fact, Rows, Section
 from quorate.schemas import early_model
 from quorate.schemas.advice import Advice, Command, Flag, advise
-from quorate.schemas.scores._scored import Estimate, Evaluation, EvaluationAtSites, Gain, Scores, ScoresOfClass
+from quorate.schemas.scores._scored import Evaluation, EvaluationAtSites, Gain, Scores, ScoresOfClass
+from quorate.schemas.scores.intervals import Estimate
 from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
 from quorate.schemas.scores.review import Review
 

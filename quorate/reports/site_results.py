@@ -15,8 +15,8 @@ from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.headline import headline_at
 from quorate.schemas.from_events.retrieval import mean_recalls
 from quorate.schemas.messages import ClientResult
-from quorate.schemas.scores.class_scores import _units
 from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.intervals import effective_size
 from quorate.schemas.scores.ranking import AUC, ZERO_SHOT_AUC
 from quorate.schemas.scores.retrieval import Recalls
 from quorate.schemas.scores.review import Review, ReviewCounts
@@ -92,7 +92,9 @@ def _recalls(result: ClientResult) -> dict[str, Any]:
     """With captions: the owner's `Recalls`, and how many captions were too long."""
     if result.recalls is None:
         return {}
-    recalls = mean_recalls([result.recalls], [_units(result.recalls.images, result.metrics.get("grouped_pairs", 0))])
+    recalls = mean_recalls(
+        [result.recalls], [effective_size(result.recalls.images, result.metrics.get("grouped_pairs", 0))]
+    )
     return {"retrieval": recalls.model_dump(), "long_captions": int(result.metrics.get("long_captions", 0))}
 
 

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 
 from quorate.infra.terminal.formatting import percent
 from quorate.reports.html.data import outcomes
-from quorate.schemas.from_events.measure import Measure
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
 from quorate.schemas.report import Pace
+from quorate.schemas.scores.headline import Measure
 
 VERSIONS = 30
 """How many of the last versions are shown."""

@@ -19,7 +19,8 @@ from quorate.schemas.scores._paired import (
     shared,
 )
 from quorate.schemas.scores.benefit import Baselines, Benefit, Change, Gain, Question, gains
-from quorate.schemas.scores.class_scores import Predictions, _units, class_scores, class_totals
+from quorate.schemas.scores.class_scores import Predictions, class_scores, class_totals
+from quorate.schemas.scores.intervals import effective_size
 from quorate.schemas.scores.overall import has_lost
 
 if TYPE_CHECKING:
@@ -88,7 +89,7 @@ class Answers:
         """The classes that an owner's personal model finds clearly less often than the joint model."""
         joint = self.evaluations.predictions.get(self.version, {}).get(owner, Predictions())
         (images, _, before), found = class_totals([joint]), class_totals([personal])[2]
-        worth = {c: _units(n, joint.grouped_pairs.get(c, 0)) / n for c, n in images.items() if n}
+        worth = {c: effective_size(n, joint.grouped_pairs.get(c, 0)) / n for c, n in images.items() if n}
         classes = enumerate(self.evaluations.classes)
         return tuple(name for c, name in classes if c in worth and has_lost(found[c], before[c], worth[c]))
 

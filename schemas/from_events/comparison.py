@@ -6,10 +6,9 @@ from typing import Any, Literal
 from pydantic import Field, NonNegativeInt
 
 from quorate.schemas.base import Frozen, Name
-from quorate.schemas.from_events.measure import Measure
 from quorate.schemas.from_events.timeline import Status
 from quorate.schemas.report import Accuracy
-from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.headline import Headline, Measure
 
 Test = Literal["headline", "central_test"]
 """The images of a score: the test images of all owners, or the central test set."""

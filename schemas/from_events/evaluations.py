@@ -25,13 +25,13 @@ from quorate.schemas.scores.class_scores import (
     Predictions,
     Scores,
     _pooled,
-    _units,
     add_up,
     class_scores,
     mean_scores,
     named_score,
 )
 from quorate.schemas.scores.histograms import ROC_CORNER
+from quorate.schemas.scores.intervals import effective_size
 from quorate.schemas.scores.thresholds import Decisions, ThresholdTest, decisions
 from quorate.schemas.scores.untested import SiteTest
 
@@ -325,7 +325,7 @@ class Evaluations:
     def units(self, version: int, images: Mapping[str, int]) -> float:
         """How many independent images the test of these owners is worth. images: as from `test_images`."""
         pairs = sum(self.grouped_pairs(version, owner) for owner in images)
-        return _units(sum(images.values()), pairs) / (FOLD_FACTOR if self.cross_validated else 1)
+        return effective_size(sum(images.values()), pairs) / (FOLD_FACTOR if self.cross_validated else 1)
 
     def reported(self, version: int, fact: str) -> dict[str, Any]:
         """A fact of each training client that has reported it."""

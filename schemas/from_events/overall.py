@@ -1,8 +1,7 @@
 """Adds up the right answers of all owners, exact or noisy."""
 
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.scores.class_scores import _units
-from quorate.schemas.scores.intervals import share_of
+from quorate.schemas.scores.intervals import effective_size, share_of
 from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores
 from quorate.schemas.scores.overall import Overall
 
@@ -21,7 +20,7 @@ def overall_at(evaluations: Evaluations, version: int) -> Overall | None:
         zero_shot=sum(before) / total if len(before) == len(images) else None,
         right=right,
         images=images,
-        units={owner: round(_units(n, pairs[owner]), 2) for owner, n in images.items() if pairs[owner]},
+        units={owner: round(effective_size(n, pairs[owner]), 2) for owner, n in images.items() if pairs[owner]},
     )
 
 

@@ -7,8 +7,8 @@ from quorate.schemas.from_events._questions import Answers
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.objective import THRESHOLD
 from quorate.schemas.scores._scored import ScoresOfClass
-from quorate.schemas.scores.class_scores import ClassScores, _units, class_scores, class_totals
-from quorate.schemas.scores.intervals import Estimate, auc_interval, mean_auc_interval, share_interval
+from quorate.schemas.scores.class_scores import ClassScores, class_scores, class_totals
+from quorate.schemas.scores.intervals import Estimate, auc_interval, effective_size, mean_auc_interval, share_interval
 from quorate.schemas.scores.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC, OwnerRanking, Ranking
 from quorate.schemas.scores.thresholds import Decisions
 
@@ -98,7 +98,7 @@ class ClassIntervals:
     def _sizes(self, scores: ClassScores) -> tuple[float, float]:
         """How many independent images those of a class and the others are worth."""
         other_pairs = self._pairs - scores.grouped_pairs
-        return _units(scores.images, scores.grouped_pairs), _units(self._others(scores), other_pairs)
+        return effective_size(scores.images, scores.grouped_pairs), effective_size(self._others(scores), other_pairs)
 
 
 def _of_owners(evaluations: Evaluations, version: int, names: Collection[str]) -> dict[str, OwnerRanking]:
@@ -123,7 +123,9 @@ def _without_classes(
     """The mean of the owners by their numbers of test images, as if half of these had each label."""
     shares = _shares(evaluations, owners)
     value = sum(share * owner.final for share, owner in zip(shares, owners.values(), strict=True))
-    units = sum(_units(evaluations.examples.get(name, 0), evaluations.grouped_pairs(version, name)) for name in owners)
+    units = sum(
+        effective_size(evaluations.examples.get(name, 0), evaluations.grouped_pairs(version, name)) for name in owners
+    )
     return auc_interval(min(1.0, value), max(1.0, units / 2), max(1.0, units / 2), variance)
 
 

@@ -5,8 +5,7 @@ from statistics import fmean
 
 from quorate.schemas.from_events._questions import Answers
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.scores.class_scores import _units
-from quorate.schemas.scores.intervals import Estimate, share_of
+from quorate.schemas.scores.intervals import Estimate, effective_size, share_of
 from quorate.schemas.scores.retrieval import MOST_POOLED, RECALLS, Figures, Recalls, ReportedRecalls, RetrievalScores
 
 
@@ -19,7 +18,7 @@ def retrieval_at(evaluations: Evaluations, version: int) -> RetrievalScores | No
         if own := facts.get("recalls"):
             first = evaluations.facts.get(0, {}).get(name, {}).get("recalls", {})
             found[name] = ReportedRecalls(**own | {"zero_shot": own.get("zero_shot") or first.get("zero_shot")})
-            units[name] = _units(found[name].images, evaluations.grouped_pairs(version, name))
+            units[name] = effective_size(found[name].images, evaluations.grouped_pairs(version, name))
     each = {name: mean_recalls([found[name]], [units[name]]) for name in found}
     owners = [name for name in found if name in evaluations.clients]
     return RetrievalScores(

@@ -8,9 +8,9 @@ from statistics import fmean
 from quorate.schemas.base import Frozen
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.headline import headline_at
-from quorate.schemas.from_events.measure import Measure, measure_at, scores_in
+from quorate.schemas.from_events.measure import measure_at, scores_in
 from quorate.schemas.run_records import Event
-from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.headline import Headline, Measure
 
 
 class VersionScores(Frozen):

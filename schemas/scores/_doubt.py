@@ -4,7 +4,7 @@ Owners send sums over fixed grids, so one evaluation suffices, and the sums of a
 explains their use.
 
 The images of a patient or other group, and copies, form a unit. Units are independent; images are not. So whatever
-allows for chance counts how many independent images there are, from the pairs of images in one unit (`_units`).
+allows for chance counts how many independent images there are, from the pairs of images in one unit (`effective_size`).
 
 That count assumes that the images of a unit are all right or all wrong. If they differ much, a run corrects and warns
 less than it could. A patient whom separate sites share counts once at each. Thresholds of classes are chosen on
@@ -21,7 +21,8 @@ from typing import Annotated, Self
 from pydantic import Field, model_validator
 
 from quorate.schemas.base import Frozen, Name
-from quorate.schemas.scores.class_scores import Share, _units
+from quorate.schemas.scores.class_scores import Share
+from quorate.schemas.scores.intervals import effective_size
 
 TEMPERATURES = tuple(2 ** (step / 3) for step in range(-6, 13))
 """From a quarter to 16."""
@@ -106,7 +107,7 @@ class Confidence(Frozen):
         if not self.images:
             return 1.0
         means = [total / self.images for total in self.sums]
-        gap, units = self.right / self.images - self.mean(prior), _units(self.images, self.grouped_pairs)
+        gap, units = self.right / self.images - self.mean(prior), effective_size(self.images, self.grouped_pairs)
         share = (self.right * (units / self.images) + 1) / (units + 2)
         variance = share * (1 - share) / units
         if gap**2 <= variance:
@@ -182,7 +183,7 @@ def first_unfamiliar_bin(distances: Bins, grouped_pairs: int = 0, repeats: int =
     images = sum(distances.values())
     if images - repeats < FEWEST_DISTANCES:
         return None
-    units = _units(images, grouped_pairs)
+    units = effective_size(images, grouped_pairs)
     beyond = max(0, math.floor(FALSE_FLAGS * (units + 1)) - 1) * images / units
     return min(number + 1 for number in distances if count_from(distances, number + 1) <= beyond)
 

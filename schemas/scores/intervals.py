@@ -22,7 +22,7 @@ class Estimate(Frozen):
     high: float
 
 
-def _units(images: float, grouped_pairs: float) -> float:
+def effective_size(images: float, grouped_pairs: float) -> float:
     """Return how many independent images these are worth, if those of a group are all right or all wrong (Kish).
 
     With groups of equal size it is their number.
@@ -59,7 +59,7 @@ def share_interval(hits: float, images: float, grouped_pairs: float) -> Estimate
     if images <= 0:
         return None
     value = min(1.0, max(0.0, hits / images))  # the counts come from workers
-    return share_of(value, _units(images, grouped_pairs))
+    return share_of(value, effective_size(images, grouped_pairs))
 
 
 def auc_interval(value: float, m: float, n: float, observed: float = 0.0) -> Estimate:

@@ -5,8 +5,8 @@ import operator
 from pydantic import Field
 
 from quorate.schemas.base import Frozen, Name
-from quorate.schemas.scores._scored import Estimate
 from quorate.schemas.scores.class_scores import Share
+from quorate.schemas.scores.intervals import Estimate
 
 FEWEST_OF_OWNER, FEWEST_OF_CLASS = 10, 4
 """The independent test images that a warning about an owner or a class needs. A patient or other group counts once."""

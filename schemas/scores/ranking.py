@@ -3,9 +3,10 @@
 from pydantic import Field
 
 from quorate.schemas.base import Frozen, Name
-from quorate.schemas.scores._scored import Estimate, ScoresOfClass
+from quorate.schemas.scores._scored import ScoresOfClass
 from quorate.schemas.scores.benefit import Question
 from quorate.schemas.scores.class_scores import Share
+from quorate.schemas.scores.intervals import Estimate
 
 AUC, AUC_VARIANCE, ZERO_SHOT_AUC = "auc", "auc_variance", "zero_shot_auc"
 """Metrics of an owner: the mean AUC over its labels, the variance of that, and the mean AUC of the frozen backbone."""

@@ -5,9 +5,9 @@ from typing import Annotated
 from pydantic import Field
 
 from quorate.schemas.base import Frozen, Name
-from quorate.schemas.scores._scored import Estimate
 from quorate.schemas.scores.benefit import Question
 from quorate.schemas.scores.class_scores import ImageCount, Share
+from quorate.schemas.scores.intervals import Estimate
 
 RANKS = (1, 5, 10)
 RECALLS = (*(f"{way}_{rank}" for way in ("image_to_text", "text_to_image") for rank in RANKS), "mean")

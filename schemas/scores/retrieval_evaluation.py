@@ -5,8 +5,9 @@ from typing import Literal
 from pydantic import Field
 
 from quorate.schemas.base import Frozen
-from quorate.schemas.scores._scored import Estimate, Seen
+from quorate.schemas.scores._scored import Seen
 from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.intervals import Estimate
 from quorate.schemas.scores.retrieval import Recalls
 
 

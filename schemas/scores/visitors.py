@@ -7,7 +7,8 @@ from typing import Literal, Self
 from pydantic import Field, model_validator
 
 from quorate.schemas.base import Frozen, Label
-from quorate.schemas.scores.class_scores import ImageCount, Share, _units
+from quorate.schemas.scores.class_scores import ImageCount, Share
+from quorate.schemas.scores.intervals import effective_size
 from quorate.schemas.scores.overall import has_lost
 from quorate.schemas.zero_shot_share import STEPS
 
@@ -45,7 +46,7 @@ class MixCounts(Frozen):
     @property
     def units(self) -> float:
         """How many independent images these are worth."""
-        return _units(self.images, self.grouped_pairs)
+        return effective_size(self.images, self.grouped_pairs)
 
     def is_behind(self, step: int) -> bool:
         """Whether the model for visitors finds clearly fewer than the main model."""

@@ -11,9 +11,9 @@ from quorate.reports import _sections, short_report
 from quorate.reports._sections import verdicts
 from quorate.reports.screen import HEIGHT
 from quorate.schemas.scores._paired import Difference
-from quorate.schemas.scores._scored import Estimate
 from quorate.schemas.scores.benefit import Change, Question
 from quorate.schemas.scores.headline import bounds
+from quorate.schemas.scores.intervals import Estimate
 from tests.support.findings import FINDINGS, LOGISTIC, Hospitals, write_table
 from tests.support.format_runs import printed
 

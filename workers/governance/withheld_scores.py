@@ -13,7 +13,8 @@ from quorate.schemas.messages import ClientResult, Description, Manifest, Split,
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import keeps_scores
 from quorate.schemas.scores._trust import FOUND, SEARCHED
-from quorate.schemas.scores.class_scores import Predictions, _by_number, _units
+from quorate.schemas.scores.class_scores import Predictions, _by_number
+from quorate.schemas.scores.intervals import effective_size
 from quorate.schemas.scores.ranking import AUC
 from quorate.schemas.scores.retrieval import LONG_CAPTIONS
 
@@ -123,7 +124,7 @@ def _notes(result: ClientResult, sent: ClientResult, policy: Policy) -> dict[str
 def _groups(result: ClientResult) -> float:
     """About how many groups the test images are of; 0 if they have none."""
     pairs = result.metrics.get("grouped_pairs", 0.0)
-    return _units(result.metrics.get("examples", 0.0), pairs) if pairs else 0
+    return effective_size(result.metrics.get("examples", 0.0), pairs) if pairs else 0
 
 
 def _matrices(result: ClientResult) -> list[Predictions]:
@@ -135,7 +136,7 @@ def _sides(predictions: Predictions | None) -> Iterator[float]:
     if predictions is None:
         return
     for scores in _by_number({c: str(c) for c in predictions.grouped_pairs}, [predictions]):
-        yield _units(scores.images, scores.grouped_pairs)
+        yield effective_size(scores.images, scores.grouped_pairs)
     for label in predictions.labels.values():
         yield from (label.images, predictions.images - label.images - label.unknown, label.unknown)
 

@@ -19,7 +19,7 @@ from benchmarks.photos.labelling import sets, trial
 from benchmarks.photos.labelling.expert import Expert
 from quorate.infra import logs
 from quorate.learning.active.archive import Archive
-from quorate.schemas.scores._scored import Estimate
+from quorate.schemas.scores.intervals import Estimate
 from quorate.use.labelling.accuracy import accuracy_so_far
 
 BATCH = 20

@@ -23,10 +23,10 @@ from quorate.reports.html.templates import template
 from quorate.schemas.from_events.comparison import ComparedRun, Comparison
 from quorate.schemas.from_events.evaluations import Evaluations, mean
 from quorate.schemas.from_events.headline import headline_at
-from quorate.schemas.from_events.measure import Measure, measured
+from quorate.schemas.from_events.measure import measured
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.central_test import CENTRAL_TEST
-from quorate.schemas.scores.headline import NAMES
+from quorate.schemas.scores.headline import NAMES, Measure
 
 Curve = dict[int, float]
 """Values by version."""

@@ -13,7 +13,7 @@ from quorate.orchestrator.outcome.owner_intervals import owner_interval
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import AskedEvent, ClosedEvent, Problem, facts_of, of_type
 from quorate.schemas.from_events.evaluations import Evaluation, Evaluations
-from quorate.schemas.from_events.measure import Measure, measured
+from quorate.schemas.from_events.measure import measured
 from quorate.schemas.from_events.ranking import ranking_at
 from quorate.schemas.from_events.retrieval import retrieval_at
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
@@ -24,6 +24,7 @@ from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.report import Accuracies
 from quorate.schemas.run_records import Event, LedgerEntry
 from quorate.schemas.scores.class_scores import Cell, ClassScores, Scores
+from quorate.schemas.scores.headline import Measure
 from quorate.schemas.scores.ranking import Ranking
 from quorate.schemas.scores.retrieval import RetrievalScores
 

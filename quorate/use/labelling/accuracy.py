@@ -9,7 +9,7 @@ import torch
 
 from quorate.learning.active.archive import Archive
 from quorate.learning.active.held_out import held_out
-from quorate.schemas.scores._scored import Estimate
+from quorate.schemas.scores.intervals import Estimate
 from quorate.use.scoring.intervals import share_or_none
 
 ALLOWANCE = 0.25

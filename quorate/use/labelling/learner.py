@@ -15,7 +15,7 @@ from quorate.learning.active.choice import MOST_SCORED, next_images
 from quorate.pixels import image_files
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import DataError
-from quorate.schemas.scores._scored import Estimate
+from quorate.schemas.scores.intervals import Estimate
 from quorate.use.labelling.accuracy import accuracy_so_far
 from quorate.use.labelling.batches import (
     OPEN,

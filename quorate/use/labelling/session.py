@@ -18,7 +18,7 @@ from quorate.models._base import Backbone
 from quorate.schemas.advice import Flag, advise, joined
 from quorate.schemas.base import derive
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.scores._scored import Estimate
+from quorate.schemas.scores.intervals import Estimate
 from quorate.use.labelled.source import model_names
 from quorate.use.labelling.assignments import Assignments
 from quorate.use.labelling.at_site import AtSite

@@ -14,8 +14,7 @@ from quorate.data.label_matrix import LabelMatrix
 from quorate.schemas.objective import ABSENT, PRESENT, UNKNOWN
 from quorate.schemas.scores._paired import Paired, difference
 from quorate.schemas.scores._scored import Gain
-from quorate.schemas.scores.class_scores import _units
-from quorate.schemas.scores.intervals import Estimate, Z, mean_auc_interval, share_of
+from quorate.schemas.scores.intervals import Estimate, Z, effective_size, mean_auc_interval, share_of
 from quorate.workers.scoring._pairing import paired
 from quorate.workers.scoring.ranking import MeanAuc, mean_auc, paired_auc
 
@@ -26,7 +25,7 @@ Numbers = npt.NDArray[np.float64]
 def independent(units: Indices) -> float:
     """How many independent images these are worth."""
     sizes = np.bincount(units)
-    return _units(len(units), int((sizes * (sizes - 1) // 2).sum()))
+    return effective_size(len(units), int((sizes * (sizes - 1) // 2).sum()))
 
 
 def share_or_none(hits: Mask, units: Indices, weights: Numbers | None = None) -> Estimate | None:

@@ -14,8 +14,8 @@ from quorate.learning.inference.classifier import Classifier, Unreadable, readab
 from quorate.learning.inference.embedder import zero_shot_of
 from quorate.reports.retrieval import too_long
 from quorate.schemas.from_events.retrieval import mean_recalls
-from quorate.schemas.scores.class_scores import _units
 from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.intervals import effective_size
 from quorate.schemas.scores.retrieval import Recalls
 from quorate.schemas.scores.retrieval_evaluation import RecallGain, RetrievalEvaluation
 from quorate.use.labelled.source import Labelled
@@ -78,7 +78,7 @@ def _recalls(model: Scored, zero_shot: Scored, places: Places) -> Recalls:
     own = _among(model, places)
     reported = own.recalls(_among(zero_shot, places))
     assert reported is not None, "it has captions"
-    return mean_recalls([reported], [_units(reported.images, grouped_pairs(own.unit_numbers))])
+    return mean_recalls([reported], [effective_size(reported.images, grouped_pairs(own.unit_numbers))])
 
 
 def _headline(recalls: Recalls, searched: Scored) -> Headline:
@@ -86,7 +86,7 @@ def _headline(recalls: Recalls, searched: Scored) -> Headline:
         measure="recall",
         score=recalls.final["mean"],
         images=recalls.images,
-        units=_units(recalls.images, grouped_pairs(searched.unit_numbers)),
+        units=effective_size(recalls.images, grouped_pairs(searched.unit_numbers)),
         zero_shot=recalls.zero_shot.get("mean"),
     )
 

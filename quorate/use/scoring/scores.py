@@ -13,9 +13,10 @@ from sklearn.metrics import confusion_matrix
 from quorate.data.images import Indices
 from quorate.data.label_matrix import LabelMatrix
 from quorate.schemas.objective import ABSENT, UNKNOWN
-from quorate.schemas.scores._scored import Bin, Calibration, Estimate, Flags, Mistake, Scores, ScoresOfClass
+from quorate.schemas.scores._scored import Bin, Calibration, Flags, Mistake, Scores, ScoresOfClass
 from quorate.schemas.scores.class_scores import Cell
 from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.intervals import Estimate
 from quorate.use.scoring.intervals import Mask, Numbers, auc, average_precision, independent, share, share_or_none
 
 BINS = 10
