@@ -28,6 +28,7 @@ from quorate.orchestrator.storage.model_lookup import Wanted, find_model
 from quorate.orchestrator.storage.whole_models import with_fold_models
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.advice import Wording, for_caller
+from quorate.schemas.base import Choice
 from quorate.schemas.delivery import for_predicting
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import Ancestor
@@ -328,13 +329,20 @@ def lost_folds(adapter: Adapter, experiment: Experiment) -> Iterator[str]:
         )
 
 
+def _other_inputs(earlier: Choice, backbone: Choice) -> Iterator[str]:
+    """Remarks on the keys that give the same weights another fingerprint."""
+    for param, key in (("fit", "model.fit"), ("size", "model.backbone.params.size")):
+        was, now = (choice.params.get(param) or "unset" for choice in (earlier, backbone))
+        if was != now:
+            yield f" (its {key} is {was}, and this run's is {now})"
+
+
 def _mismatch(adapter: Adapter, agreed: Setting, method: Method) -> str:
     """What differs between the runs, as the end of a sentence; empty if the model keeps its meaning."""
     facts, classes = adapter.facts, agreed.classes or ()
     if facts.backbone_fingerprint != agreed.fingerprint:
         here, there = str(agreed.fingerprint)[:12], facts.backbone_fingerprint[:12]
-        fits = [b.params.get("fit") or "unset" for b in (facts.backbone, agreed.experiment.model.backbone)]
-        cause = " (its model.fit is {}, and this run's is {})".format(*fits) if fits[0] != fits[1] else ""
+        cause = "".join(_other_inputs(facts.backbone, agreed.experiment.model.backbone))
         return f"belongs to another backbone: {facts.backbone.name} {there}, but this run has {here}{cause}"
     if profile_of(facts.method.name).tunes_tower != agreed.experiment.method_profile.tunes_tower:
         tuning = facts.method.name if profile_of(facts.method.name).tunes_tower else agreed.experiment.method.name

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
-from math import isqrt
+from math import isqrt, prod
 from pathlib import Path
 from typing import Any, Literal
 
@@ -32,6 +32,9 @@ SHAPES_ONLY = torch.device("meta")
 
 PATCH_EMBEDDING = "visual.positional_embedding"
 """One row for each patch of an image, and one for the whole."""
+
+TIMM_POSITIONS = "visual.trunk.pos_embed"
+"""The same in a tower of timm."""
 
 MANY_PATCHES = 196
 """With so many patches, a CPU takes 4 % longer per image in a batch of one; with 49 (ViT-B/32), 60 % longer."""
@@ -59,6 +62,7 @@ class Checkpoint:
     prefers_bf16: with the precision fp32, images are encoded in bf16 on a device where that is fast.
     prefers_int8: a CPU on which bf16 is not fast encodes them in int8, if it can.
     inspects_tower: an image tower of timm is tried out, to see whether it allows inner blocks and int8.
+    is_resized: the architecture takes images of another size than the weights are for.
     """
 
     name: str
@@ -74,6 +78,7 @@ class Checkpoint:
     prefers_bf16: bool = False
     prefers_int8: bool = False
     inspects_tower: bool = False
+    is_resized: bool = False
 
     @property
     def model_config(self) -> dict[str, Any]:
@@ -81,12 +86,19 @@ class Checkpoint:
         return {key: value for key, value in self.architecture.items() if key != "tokenizer"}
 
     @property
-    def cpu_image_batch(self) -> int:
-        """Images that a CPU encodes together: one if that is nearly as fast, because then nothing is padded."""
+    def patch_size(self) -> int | None:
+        """The pixels of a patch's side; None if the image tower's config does not tell."""
         vision = self.architecture["vision_cfg"]
         of_timm = re.search(r"patch(\d+)", str(vision.get("timm_model_name")))
-        size, patch = vision.get("image_size", 224), int(of_timm[1]) if of_timm else vision.get("patch_size")
-        has_many = isinstance(size, int) and isinstance(patch, int) and size**2 >= MANY_PATCHES * patch**2
+        patch = int(of_timm[1]) if of_timm else vision.get("patch_size")
+        return patch if isinstance(patch, int) else None
+
+    @property
+    def cpu_image_batch(self) -> int:
+        """Images that a CPU encodes together: one if that is nearly as fast, because then nothing is padded."""
+        size = self.architecture["vision_cfg"].get("image_size", 224)
+        patch = self.patch_size
+        has_many = isinstance(size, int) and patch is not None and size**2 >= MANY_PATCHES * patch**2
         return 1 if has_many else self.cpu_batch
 
     @property
@@ -161,6 +173,8 @@ def _use_tanh(tower: nn.Module) -> None:
 def _empty(checkpoint: Checkpoint, device: torch.device) -> Any:
     open_clip = library(checkpoint.config)
     config = checkpoint.model_config if checkpoint.of_transformers else {}
+    if checkpoint.is_resized:
+        config["vision_cfg"] = checkpoint.architecture["vision_cfg"]
     config |= prepare(checkpoint.architecture, text_config(checkpoint.architecture, checkpoint.weights.parent))
     # The config replaces all sizes, but the name tells open_clip how to lower the precision.
     template = "ViT-B-16-SigLIP" if "timm_model_name" in checkpoint.architecture["vision_cfg"] else "ViT-B-32"
@@ -183,12 +197,12 @@ def _without_warning(start: str) -> Iterator[None]:
     def is_other(record: logging.LogRecord) -> bool:
         return not record.getMessage().startswith(start)
 
-    root = logging.getLogger()
-    root.addFilter(is_other)
+    logger = logging.getLogger("open_clip.factory")
+    logger.addFilter(is_other)
     try:
         yield
     finally:
-        root.removeFilter(is_other)
+        logger.removeFilter(is_other)
 
 
 def _fill(model: Any, tensors: Tensors, checkpoint: Checkpoint) -> None:
@@ -196,8 +210,9 @@ def _fill(model: Any, tensors: Tensors, checkpoint: Checkpoint) -> None:
     open_clip = library().factory
     try:
         tensors = _converted(model, tensors)
+        if checkpoint.published or checkpoint.is_resized:
+            _resize_positions(tensors, model)
         if checkpoint.published:
-            open_clip.resize_pos_embed(tensors, model)
             open_clip.resize_text_pos_embed(tensors, model)
         model.load_state_dict(tensors, assign=model.logit_scale.device == SHAPES_ONLY)  # which cannot be copied to
     except Exception as e:  # open_clip's conversions and torch raise all kinds of errors
@@ -205,6 +220,18 @@ def _fill(model: Any, tensors: Tensors, checkpoint: Checkpoint) -> None:
         raise ConfigError(
             f"weights {checkpoint.weights} do not fit {checkpoint.name}: {why}", hint=_cure(tensors, checkpoint)
         ) from None
+
+
+def _resize_positions(tensors: Tensors, model: Any) -> None:
+    """Interpolate the embeddings of the patches' positions for the model's size, as open_clip and timm do."""
+    from timm.layers import resample_abs_pos_embed  # noqa: PLC0415
+
+    library().factory.resize_pos_embed(tensors, model)
+    if TIMM_POSITIONS in tensors and tensors[TIMM_POSITIONS].shape != model.visual.trunk.pos_embed.shape:
+        trunk = model.visual.trunk
+        grid = list(trunk.patch_embed.grid_size)
+        others = trunk.pos_embed.shape[1] - prod(grid)
+        tensors[TIMM_POSITIONS] = resample_abs_pos_embed(tensors[TIMM_POSITIONS], grid, num_prefix_tokens=others)
 
 
 def _fill_from_arrays(model: Any, checkpoint: Checkpoint) -> None:

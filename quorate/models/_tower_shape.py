@@ -14,7 +14,7 @@ from typing import Any
 import torch
 
 from quorate.models._build import SHAPES_ONLY, library
-from quorate.models._towers import siglip_sizes
+from quorate.models._towers import prepare, siglip_sizes, trained_tower
 
 TIMM_TOWERS = {"base": (12, 768), "large": (24, 1024), "so400m": (27, 1152), "giantopt": (40, 1536)}
 """The depth and the width of timm's SigLIP towers. Asking timm takes seconds, which a run on cached features saves."""
@@ -27,15 +27,18 @@ def depth_and_width(vision: Mapping[str, Any], *, inspect: bool = True) -> tuple
 
     inspect: try the tower out if its config does not tell. Stored runs rely on the answers without it.
     """
-    if not (name := vision.get("timm_model_name")):
+    if not (name := trained_tower(dict(vision))):
         depth = vision.get("layers", 12)
         return (depth, vision.get("width", 768)) if isinstance(depth, int) else None  # a ResNet lists its stages
     if sizes := siglip_sizes(dict(vision)):
         width, _, depth, *_ = sizes
         return depth, width
-    if (size := re.fullmatch(r"vit_([a-z0-9]+)_patch\d+_siglip_\d+", str(name))) and size[1] in TIMM_TOWERS:
+    if (size := re.fullmatch(r"vit_([a-z0-9]+)_patch\d+_siglip_\d+", name)) and size[1] in TIMM_TOWERS:
         return TIMM_TOWERS[size[1]]
-    return _inspected(str(name), json.dumps(vision.get("image_size", 224))) if inspect else None
+    if not inspect:
+        return None
+    prepare({"vision_cfg": vision, "text_cfg": {}}, None)
+    return _inspected(vision["timm_model_name"], json.dumps(vision.get("image_size", 224)))
 
 
 def needs_inspection(vision: Mapping[str, Any]) -> bool:

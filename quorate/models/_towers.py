@@ -1,4 +1,4 @@
-"""Lets open_clip build a SigLIP of any size, and a text tower of transformers without the hub.
+"""Lets open_clip build a SigLIP of any size, a tower with another input size, and a text tower without the hub.
 
 An export that needs this holds a copy of this file, so it imports nothing of Quorate.
 """
@@ -14,10 +14,23 @@ TEXT_CONFIG = "text_tower/config.json"
 SIGLIP_NAME = "siglip_width{}_heads{}_depth{}_mlp{}_patch{}_{}"
 """open_clip passes only a name to timm, so the name holds all sizes. The last is that of an image."""
 
+RESIZED_NAME = "{}_at{}px"
+"""The name of a tower of timm, and the size of the images that it takes instead of its own."""
+
+
+def trained_tower(vision: dict[str, Any]) -> str:
+    """timm's name of an image tower at the size that it was trained with; empty for a tower of open_clip."""
+    return re.sub(r"_at\d{1,6}px$", "", vision.get("timm_model_name") or "")
+
+
+def is_resized(vision: dict[str, Any]) -> bool:
+    """Whether an image tower's config has a RESIZED_NAME."""
+    return trained_tower(vision) != (vision.get("timm_model_name") or "")
+
 
 def siglip_sizes(vision: dict[str, Any]) -> tuple[int, ...]:
     """The numbers in the SIGLIP_NAME of an image tower's config; none for another tower."""
-    found = re.fullmatch(SIGLIP_NAME.replace("{}", r"(\d{1,6})"), str(vision.get("timm_model_name")))
+    found = re.fullmatch(SIGLIP_NAME.replace("{}", r"(\d{1,6})"), trained_tower(vision))
     return tuple(map(int, found.groups())) if found else ()
 
 
@@ -25,6 +38,8 @@ def prepare(architecture: dict[str, Any], text_config: Path | None) -> dict[str,
     """Make the image tower known to timm, and return further arguments for open_clip's `create_model`."""
     if sizes := siglip_sizes(architecture["vision_cfg"]):
         _register_siglip(sizes)
+    if is_resized(architecture["vision_cfg"]):
+        _register_resized(architecture["vision_cfg"])
     if not architecture["text_cfg"].get("hf_model_name"):
         return {}
     return {"text_cfg": architecture["text_cfg"] | {"hf_model_name": str(text_config), "hf_model_pretrained": False}}
@@ -49,6 +64,26 @@ def _register_siglip(sizes: tuple[int, ...]) -> None:
         ratio = (mlp + 0.5) / width  # timm multiplies and rounds down
         return models.create_model("vit_base_patch16_siglip_224", mlp_ratio=ratio, **options)
 
-    create.__name__ = SIGLIP_NAME.format(*sizes)
-    if not models.is_model(create.__name__):
+    _register(SIGLIP_NAME.format(*sizes), create)
+
+
+def _register_resized(vision: dict[str, Any]) -> None:
+    from timm import models  # noqa: PLC0415
+
+    def create(**options: Any) -> Any:
+        tower: Any = models.create_model(trained_tower(vision), **options)
+        if hasattr(tower, "set_input_size"):
+            tower.set_input_size(img_size=(vision["image_size"],) * 2)
+        elif tower.pretrained_cfg.get("fixed_input_size"):
+            raise ValueError("its image tower takes only the size that it was trained with")
+        return tower
+
+    _register(vision["timm_model_name"], create)
+
+
+def _register(name: str, create: Any) -> None:
+    from timm import models  # noqa: PLC0415
+
+    create.__name__ = name
+    if not models.is_model(name):
         models.register_model(create)

@@ -22,6 +22,7 @@ from quorate.models._build import Checkpoint, Precision, library
 from quorate.models._bundled import MEAN, STD
 from quorate.models._clip import Clip
 from quorate.models._fit import FitParameter, with_fit
+from quorate.models._input_size import with_size
 from quorate.models._model_files import cached_file, one_line
 from quorate.models._open_clip_names import architecture_of, published_config, refuse_without_transformers, twin
 from quorate.models._siglip import CPU_BATCH
@@ -69,6 +70,8 @@ class OpenClip(Clip):
         repo: a CLIP or SigLIP of transformers on the Hugging Face hub, e.g. google/siglip-base-patch16-224, or
         NAME@REVISION. If you pin the revision that you already use, cached features and models stay valid.
         A folder that transformers has saved goes into `weights`. fit: `model.fit` sets it.
+        size: the pixels of a side of the tower's input, a multiple of its patches; null is the size that it was trained
+        with. A smaller one is faster, and a larger one shows smaller defects. All images are encoded again.
         reduced_decoding: decode a large JPEG at a half, a quarter or an eighth of its size, which is several times as
         fast and changes its feature slightly. It is on by default.
         inspect_tower: try out whether an image tower of timm, such as BiomedCLIP's, allows inner blocks and int8. A new
@@ -82,6 +85,7 @@ class OpenClip(Clip):
         precision: Literal[Precision, "auto", "int8"] = "fp32"
         repo: str | None = None
         fit: FitParameter = None
+        size: int | None = Field(default=None, ge=32, le=1024, exclude_if=operator.not_)
         reduced_decoding: bool = Field(default=False, exclude_if=operator.not_)
         inspect_tower: bool | None = Field(default=None, exclude_if=lambda inspect: inspect is None)
 
@@ -134,6 +138,7 @@ class OpenClip(Clip):
         preprocess = with_fit({"size": size} | PREPROCESS | found.preprocess, self.params.fit)
         batch = CPU_BATCH if isinstance(size, int) and size >= FULL_SIZE else found.cpu_batch
         found = replace(found, preprocess=preprocess, precision=self._precision, cpu_batch=batch)
+        found = with_size(found, self.params.size)
         asked, inspects = self.params.precision, bool(self.params.inspect_tower)
         return replace(found, prefers_bf16=asked in BY_MACHINE, prefers_int8=asked == "int8", inspects_tower=inspects)
 

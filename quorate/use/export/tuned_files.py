@@ -126,8 +126,11 @@ def _head(model: Classifier) -> Tensors:
 
 
 def _has_peft(model: Classifier) -> bool:
+    """Not at another input size, because transformers interpolates the position embeddings differently."""
+    if not (model.tuned_tower and model.tuned_tower.factors):
+        return False
     backbone: Any = model.features.backbone
-    return bool(model.tuned_tower and model.tuned_tower.factors and backbone.checkpoint.of_transformers)
+    return bool(backbone.checkpoint.of_transformers and not backbone.checkpoint.is_resized)
 
 
 def _base(facts: AdapterFacts) -> str:
