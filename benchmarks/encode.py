@@ -16,6 +16,7 @@ from PIL import Image
 from benchmarks.machine import Where
 from quorate.compute.tensors import pack
 from quorate.data.encoding.features import Features
+from quorate.infra.plugins import with_defaults
 from quorate.models._base import Backbone
 from quorate.pixels.image_files import decode, read
 from quorate.schemas.base import Frozen
@@ -43,8 +44,14 @@ class Timed:
     """A backbone that adds up the seconds of its encoding of images."""
 
     def __init__(self, inner: Backbone) -> None:
-        self.inner, self.busy_s = inner, 0.0
+        self.inner = inner = with_defaults(inner, Backbone)
+        self.busy_s = 0.0
         self.fingerprint, self.dim, self.scale = inner.fingerprint, inner.dim, inner.scale  # builds the model
+        self.transform, self.image_batch = inner.transform, inner.image_batch
+
+    @property
+    def takes_bytes(self) -> bool:
+        return self.inner.takes_bytes
 
     def preprocess(self, image: Image.Image) -> torch.Tensor:
         return self.inner.preprocess(image)
@@ -63,8 +70,8 @@ def measured(where: Where, backbone: Backbone, paths: Sequence[Path], cache: Pat
     """Encode these files with nothing cached; then read and decode them once more in one thread."""
     from quorate.compute import device  # noqa: PLC0415
 
-    timed: Any = Timed(backbone)  # without the optional parts of a backbone
-    timed.inner.encode_images(torch.stack([timed.preprocess(decode(paths[0], read(paths[0])))]))  # the first is slow
+    Features(backbone, cache / "first").images(paths)  # warms the tower up, and starts the decoding processes
+    timed: Any = Timed(backbone)
     began = time.perf_counter()
     found = Features(timed, cache).images(paths)
     seconds = time.perf_counter() - began

@@ -57,6 +57,11 @@ class Backbone(Protocol):
         return None
 
     @property
+    def takes_bytes(self) -> bool:
+        """Whether `encode_images` also takes uint8 (B, 3, H, W) from `transform.resized`, and scales it itself."""
+        return False
+
+    @property
     def is_slow(self) -> bool:
         """Whether encoding an owner's images may take longer than a round. Workers then do it before the first one."""
         return False

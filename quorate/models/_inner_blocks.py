@@ -63,6 +63,7 @@ class WithStatistics(Backbone):
     scale = _of_clip("scale")
     preprocess = _of_clip("preprocess")
     transform = _of_clip("transform")
+    takes_bytes = _of_clip("takes_bytes")
     image_variant = _of_clip("image_variant")
     device = _of_clip("device")
     is_slow = _of_clip("is_slow")
@@ -85,7 +86,7 @@ class WithStatistics(Backbone):
         return self._clip.dim + sum(self._blocks.statistics)
 
     def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
-        """float32 (B, 3, H, W) -> float32 (B, dim), on the CPU."""
+        """Images as the CLIP takes them -> float32 (B, dim), on the CPU."""
         return self._clip._encode_images(batch, self._blocks.numbers, self.dim)
 
     def encode_texts(self, texts: Sequence[str]) -> torch.Tensor:

@@ -15,13 +15,15 @@ from quorate.compute.lasting_threads import run_all
 from quorate.compute.standard_settings import exact_arithmetic, without_autocast
 from quorate.infra import activity
 from quorate.models._any_batch import AnyBatch
+from quorate.pixels.image_transform import ImageTransform
 from quorate.schemas.base import set_to
 
 _THREAD_SETTING = Lock()
 """Held while the process's number of torch threads is changed."""
 
 PARALLEL = {"cuda": 2, "mps": 1}
-"""Batches in progress on a GPU: one is computed while another is copied. On the CPU as many as torch has threads."""
+"""Batches in progress on a GPU: the CPU prepares and queues one while the GPU works on another. They share the default
+stream, so the GPU copies and computes in turn. On the CPU as many as torch has threads."""
 
 BATCH, BATCH_OF = 32, {"cuda": 64}
 """Images or texts in a batch, by device. The size is fixed and the last batch padded, because torch chooses kernels by
@@ -62,13 +64,14 @@ def batch_size(device: torch.device, cpu_batch: int) -> int:
 
 def encode(
     tower: Callable[[torch.Tensor], torch.Tensor], batch: torch.Tensor, device: torch.device, dim: int,
-    cpu_batch: int = BATCH, *, up_to: int = 0, room: Room | None = None,
+    cpu_batch: int = BATCH, *, up_to: int = 0, room: Room | None = None, transform: ImageTransform | None = None,
 ) -> torch.Tensor:  # fmt: skip
     """The output of a tower for N rows, float32 (N, dim) on CPU. The rows are computed in batches of a fixed size.
 
     Each batch runs on one thread, because dividing it among threads would change its bits. The process's torch threads
     compute different batches instead. up_to: for a tower that allows AnyBatch, the most rows in a batch.
     room: remembers for later calls that a GPU had to halve the size. Raises the GPU's error if one row is too much.
+    transform: scales images that come as bytes, on the device. They are a quarter of the size of floats.
     """
     if not len(batch):
         return torch.zeros(0, dim)
@@ -78,7 +81,8 @@ def encode(
     def run(rows: torch.Tensor, size: int) -> torch.Tensor:
         rows = rows if up_to else _padded(rows, size)
         with torch.no_grad(), AnyBatch(len(rows), size) if len(rows) != size else nullcontext():
-            found = tower(_on(device, rows)).float().cpu()
+            rows = _on(device, rows)
+            found = tower(_scaled(rows, transform) if transform and rows.dtype == torch.uint8 else rows).float().cpu()
         activity.advance()  # the copy to the CPU has waited for the GPU
         return found
 
@@ -113,10 +117,18 @@ def _run_all(jobs: list[partial[torch.Tensor]], parallel: int, *, is_last_try: b
 
 
 def _on(device: torch.device, rows: torch.Tensor) -> torch.Tensor:
-    # A GPU can copy a batch from pinned memory while it computes the one before.
+    # A copy from pinned memory is only queued, so this thread can queue the tower's kernels right behind it.
     if (rows.device.type, device.type) == ("cpu", "cuda"):
         return rows.pin_memory().to(device, non_blocking=True)
     return rows.to(device)
+
+
+def _scaled(pixels: torch.Tensor, transform: ImageTransform) -> torch.Tensor:
+    """`transform.scaled` for a batch on any device, with the same bits."""
+    # CUDA would multiply by the reciprocal of a plain 255, which rounds differently.
+    numbers = torch.tensor([(255,) * 3, transform.mean, transform.std], dtype=torch.float32)
+    most, mean, std = _on(pixels.device, numbers)[..., None, None]
+    return pixels.float().div_(most).sub_(mean).div_(std)
 
 
 def _padded(rows: torch.Tensor, size: int) -> torch.Tensor:

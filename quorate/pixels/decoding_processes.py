@@ -1,22 +1,27 @@
-"""Decodes and resizes image files in other processes, one for each thread that asks.
+"""Decodes and resizes image files in other processes, which last as long as this one.
 
 Threads of one process share Python's lock, so on many cores they get little further than on two. The processes are not
 those of `multiprocessing`: a Celery worker may not have any, a fork can hang after torch has started threads, and a
 container may have little shared memory. They import no torch, and answer through pipes.
 
-Each process takes about 40 MB.
+Each process takes about 40 MB, and a third of a second to start. It ends when its pipe is closed, so also if this
+process is killed.
 """
 
+import atexit
 import hashlib
 import os
 import pickle
 import signal
 import subprocess
 import sys
-import threading
+import time
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import suppress
+from functools import cache
+from io import BufferedReader
 from pathlib import Path
+from threading import Semaphore
 from typing import IO, cast
 
 from quorate.pixels.image_files import decode, read
@@ -29,8 +34,11 @@ ONE_THREAD = {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1"}
 KEEP_MEMORY = {"MALLOC_TOP_PAD_": str(16 * 2**20)}
 """glibc would give the memory of each image back to the system, and get new pages for the next one (mallopt(3))."""
 
-COMPILE_AFTER_S = 3.0
-"""Has no effect any more, like the argument `compile_after_s`."""
+MAX_PROCESSES = 16
+"""Further threads wait until one of them is free."""
+
+RETRY_AFTER_S = 60.0
+"""After a process has failed to start, no other is tried for so long."""
 
 Resized = tuple[str, Bytes]
 """The sha256 of an image file, and its pixels in the size of a model, uint8 (3, size, size)."""
@@ -38,61 +46,118 @@ Resized = tuple[str, Bytes]
 Reader = Callable[[Path, ImageTransform], Resized]
 """Reads, decodes and resizes an image file. Raises DataError."""
 
-Decoder = Callable[[Path, bytes, ImageTransform], Bytes]
-"""From an image file and its bytes to its resized pixels. Raises DataError."""
 
-
-def with_pillow(path: Path, data: bytes, transform: ImageTransform) -> Bytes:
-    """Decode and resize an image."""
-    return transform.resized(decode(path, data, transform.min_side))
-
-
-def read_resized(path: Path, transform: ImageTransform, decoder: Decoder = with_pillow) -> Resized:
+def read_resized(path: Path, transform: ImageTransform) -> Resized:
     """Read, decode and resize an image file here. Raises DataError."""
     data = read(path)
-    return hashlib.sha256(data).hexdigest(), decoder(path, data, transform)
+    return hashlib.sha256(data).hexdigest(), transform.resized(decode(path, data, transform.min_side))
 
 
-class DecodingProcesses(ExitStack):
-    """Processes that read, decode and resize image files. They end with this context, or with the program."""
+class DecodingProcesses:
+    """Processes that read, decode and resize image files for any thread. One is started only if none is idle."""
 
-    def __init__(self, compile_after_s: float = COMPILE_AFTER_S) -> None:
-        super().__init__()
-        self._own = threading.local()
+    def __init__(self) -> None:
+        self._all = set["subprocess.Popen[bytes]"]()
+        self._idle = list["subprocess.Popen[bytes]"]()
+        self._turns = Semaphore(MAX_PROCESSES)
+        self._retry_at = 0.0
 
     def read_resized(self, path: Path, transform: ImageTransform) -> Resized:
-        """The same as the function, computed by this thread's process. Raises DataError, also if the process ends."""
-        if not hasattr(self._own, "process"):
-            self._own.process = self._start()
-        if self._own.process is None:
-            return read_resized(path, transform)
+        """The same as the function, computed by another process. Raises DataError, also if that process ends."""
+        with self._turns:
+            process = self._take_idle() or self._start()
+            answer = self._answer_of(process, path, transform) if process else None
+        return answer or read_resized(path, transform)  # which also says why a file cannot be read
+
+    def close(self) -> None:
+        """End the idle processes."""
+        while process := self._take_idle():
+            self._end(process)
+
+    def disown(self) -> None:
+        """After a fork, leave the processes to the parent. Open copies of their pipes would keep them alive."""
+        for process in self._all:
+            for pipe in (process.stdin, process.stdout):
+                cast(BufferedReader, pipe).raw.close()  # without sending what another thread has half written
+            process.returncode = 0  # it is not our child
+        self._all.clear()
+        self._idle.clear()
+        self._turns = Semaphore(MAX_PROCESSES)
+
+    def _answer_of(self, process: "subprocess.Popen[bytes]", path: Path, transform: ImageTransform) -> Resized | None:
+        """None if the file cannot be read."""
         try:
-            answer = _ask(self._own.process, (path, transform))
+            answer = _ask(process, (_absolute(path), transform))
         except (OSError, EOFError, pickle.UnpicklingError):
-            code = self._own.process.wait()
-            del self._own.process  # the next image gets a new one
+            code = self._end(process)
             raise DataError(f"cannot read {path}: the process that decoded it ended with code {code}") from None
-        if isinstance(answer, DataError):
-            raise answer
-        return cast(Resized, answer)
+        except BaseException:  # its answer would be taken for that of the next image
+            self._end(process)
+            raise
+        self._idle.append(process)
+        return cast(Resized | None, answer)
+
+    def _take_idle(self) -> "subprocess.Popen[bytes] | None":
+        with suppress(IndexError):
+            while (process := self._idle.pop()).poll() is not None:  # no image is to blame for that
+                self._end(process)
+            return process
+        return None
 
     def _start(self) -> "subprocess.Popen[bytes] | None":
         """A new process; None if this machine or program can have none."""
-        folders = os.pathsep.join(map(os.path.abspath, sys.path))
+        if time.monotonic() < self._retry_at:
+            return None
+        process = None
         try:
-            process = subprocess.Popen(
-                [sys.executable, "-P", "-m", __name__],
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                env=os.environ | ONE_THREAD | KEEP_MEMORY | {"PYTHONPATH": folders},
-                creationflags=getattr(subprocess, "CREATE_NO_WINDOW", 0),
-            )
-            self.callback(_end, process)
-            _widen(cast(IO[bytes], process.stdout))
+            self._all.add(process := _new_process())
             _ask(process, None)
         except (OSError, EOFError, pickle.UnpicklingError):
+            self._retry_at = time.monotonic() + RETRY_AFTER_S
+            if process:
+                self._end(process)
             return None
         return process
+
+    def _end(self, process: "subprocess.Popen[bytes]") -> int:
+        """Return its exit code."""
+        for pipe in (process.stdin, process.stdout):
+            with suppress(OSError):  # what a process has not read when it ended
+                cast(IO[bytes], pipe).close()
+        self._all.discard(process)
+        return process.wait()
+
+
+@cache
+def lasting_processes() -> DecodingProcesses:
+    """The decoding processes that all tasks of this process share."""
+    processes = DecodingProcesses()
+    atexit.register(processes.close)
+    if sys.platform != "win32":
+        os.register_at_fork(after_in_child=processes.disown)
+    return processes
+
+
+def _absolute(path: Path) -> Path:
+    """This process may have changed its folder since the other one was started."""
+    try:
+        return path.absolute()
+    except OSError:  # that folder was deleted
+        return Path(os.devnull)  # which is no image
+
+
+def _new_process() -> "subprocess.Popen[bytes]":
+    folders = os.pathsep.join(map(os.path.abspath, sys.path))
+    process = subprocess.Popen(
+        [sys.executable, "-P", "-m", __name__],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        cwd=os.path.abspath(os.sep),  # so that it keeps no folder in use
+        env=os.environ | ONE_THREAD | KEEP_MEMORY | {"PYTHONPATH": folders},
+        creationflags=getattr(subprocess, "CREATE_NO_WINDOW", 0),
+    )
+    _widen(cast(IO[bytes], process.stdout))
+    return process
 
 
 def _widen(pipe: IO[bytes]) -> None:
@@ -111,21 +176,13 @@ def _ask(process: "subprocess.Popen[bytes]", request: object) -> object:
     return pickle.load(answers)
 
 
-def _end(process: "subprocess.Popen[bytes]") -> None:
-    for pipe in (process.stdin, process.stdout):
-        with suppress(OSError):  # what a process has not read when it ended
-            cast(IO[bytes], pipe).close()
-    process.wait()
-
-
-def _answer(request: tuple[Path, ImageTransform] | None) -> Resized | DataError | None:
-    try:
+def _answer(request: tuple[Path, ImageTransform] | None) -> Resized | None:
+    with suppress(DataError):
         return read_resized(*request) if request else None
-    except DataError as e:
-        return e
+    return None
 
 
-def main(compile_after_s: float = COMPILE_AFTER_S) -> None:
+def main() -> None:
     """Answer requests from standard input until it ends."""
     for number in (signal.SIGINT, signal.SIGTERM):  # may reach a whole group, and a worker first ends its task
         signal.signal(number, signal.SIG_IGN)

@@ -4,6 +4,7 @@ import io
 import runpy
 import shutil
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import numpy as np
@@ -85,7 +86,7 @@ def test_a_run_starts_from_a_model_with_the_other_setting_and_uses_its_own():
 def test_files_bytes_and_opened_images_have_the_same_pixels():
     result, data, expected = run(True), LARGE.read_bytes(), at_a_quarter()
     classifier = result.model._classifier
-    with DecodingProcesses() as processes:
+    with closing(DecodingProcesses()) as processes:
         assert torch.equal(read_input(LARGE, classifier.features.backbone, processes.read_resized)[1], expected)
     assert torch.equal(pixels_of(classifier, data), expected)  # as in `serve`
     with Image.open(LARGE) as image:

@@ -4,12 +4,16 @@ import multiprocessing
 import os
 import subprocess
 import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 import numpy as np
 import pytest
 from PIL import Image
 
+from quorate.pixels import decoding_processes
 from quorate.pixels.decoding_processes import DecodingProcesses, read_resized
 from quorate.pixels.image_transform import ImageTransform
 from quorate.schemas.errors import DataError
@@ -27,87 +31,155 @@ def photo(tmp_path: Path) -> Path:
     return tmp_path / "photo.jpg"
 
 
+@pytest.fixture
+def processes() -> Iterator[DecodingProcesses]:
+    with closing(DecodingProcesses()) as made:
+        yield made
+
+
 def same(path: Path, processes: DecodingProcesses) -> bool:
-    (content, pixels), (expected, here) = processes.read_resized(path, TRANSFORM), read_resized(path, TRANSFORM)
+    expected, here = read_resized(path, TRANSFORM)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Image, "open", lambda *_, **__: pytest.fail("decoded here"))
+        content, pixels = processes.read_resized(path, TRANSFORM)
     return content == expected and pixels.dtype == np.uint8 and np.array_equal(pixels, here)
 
 
-def test_the_pixels_are_the_same_and_the_process_ends_with_the_context(tmp_path: Path, photo: Path) -> None:
+def test_the_pixels_are_the_same_and_the_process_ends_when_it_is_closed(
+    tmp_path: Path, photo: Path, processes: DecodingProcesses
+) -> None:
     name = "sixteen bits \udcff.png"  # it is not text
     deep = tmp_path / (name if can_create(name) else "sixteen bits.png")
     deep.write_bytes(png(np.arange(1600, dtype=np.uint16).reshape(40, 40) * 40))
-    with DecodingProcesses() as processes:
-        assert same(photo, processes) and same(deep, processes)
-        process = processes._own.process
-        assert process.poll() is None
+    assert same(photo, processes) and same(deep, processes)
+    (process,) = processes._all
+    assert process.poll() is None
+    processes.close()
     assert process.returncode == 0
 
 
-def test_a_file_that_cannot_be_read_has_the_same_error(tmp_path: Path, photo: Path) -> None:
+def test_threads_share_a_limited_number_of_processes(photo: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(decoding_processes, "MAX_PROCESSES", 1)
+    with closing(DecodingProcesses()) as processes, ThreadPoolExecutor(4) as pool:
+        found = list(pool.map(lambda _: processes.read_resized(photo, TRANSFORM)[0], range(8)))
+        assert found == [read_resized(photo, TRANSFORM)[0]] * 8 and len(processes._all) == 1
+
+
+def test_a_relative_path_follows_the_current_folder(
+    tmp_path: Path, processes: DecodingProcesses, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for colour in ("red", "blue"):
+        (tmp_path / colour).mkdir()
+        monkeypatch.chdir(tmp_path / colour)
+        Image.new("RGB", (8, 8), colour).save("image.png")
+        assert same(Path("image.png"), processes)
+    os.remove("image.png")
+    os.rmdir(tmp_path / "blue")
+    with pytest.raises(DataError, match=r"cannot read image\.png"):
+        processes.read_resized(Path("image.png"), TRANSFORM)
+
+
+def test_a_file_that_cannot_be_read_has_the_same_error(
+    tmp_path: Path, photo: Path, processes: DecodingProcesses
+) -> None:
     photo.write_bytes(photo.read_bytes()[:300])
     for path in (photo, tmp_path / "absent.jpg"):
         with pytest.raises(DataError) as here:
             read_resized(path, TRANSFORM)
-        with DecodingProcesses() as processes, pytest.raises(DataError) as there:
+        with pytest.raises(DataError) as there:
             processes.read_resized(path, TRANSFORM)
         assert (there.value.message, there.value.hint) == (here.value.message, here.value.hint)
         assert str(path) in here.value.message
 
 
-def test_if_a_process_is_killed_the_file_is_named_and_the_next_one_is_read(photo: Path) -> None:
-    with DecodingProcesses() as processes:
-        assert same(photo, processes)
-        processes._own.process.kill()
+def test_if_a_process_is_killed_the_file_is_named_and_the_next_one_is_read(
+    photo: Path, processes: DecodingProcesses, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert same(photo, processes)
+    ask = decoding_processes._ask
+    with monkeypatch.context() as patch:
+        patch.setattr(decoding_processes, "_ask", lambda process, request: process.kill() or ask(process, request))
         with pytest.raises(DataError, match=f"cannot read {photo}: the process that decoded it ended with code"):
             processes.read_resized(photo, TRANSFORM)
-        assert same(photo, processes)
+    assert same(photo, processes)
+
+
+def test_a_process_that_was_killed_between_tasks_fails_no_file(photo: Path, processes: DecodingProcesses) -> None:
+    assert same(photo, processes)
+    (process,) = processes._all
+    process.kill()
+    process.wait()
+    assert same(photo, processes) and process not in processes._all
+
+
+def test_the_answer_to_an_interrupted_request_is_given_to_no_other(
+    tmp_path: Path, photo: Path, processes: DecodingProcesses, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def interrupt(_: object) -> None:
+        raise KeyboardInterrupt
+
+    Image.new("RGB", (8, 8), "red").save(other := tmp_path / "other.png")
+    assert same(photo, processes)
+    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
+        patch.setattr(decoding_processes.pickle, "load", interrupt)
+        processes.read_resized(other, TRANSFORM)
+    assert same(photo, processes)
 
 
 @pytest.mark.parametrize("program", ["/absent/python", "true"])
 def test_where_no_process_can_start_the_image_is_decoded_here(
-    photo: Path, monkeypatch: pytest.MonkeyPatch, program: str
+    photo: Path, processes: DecodingProcesses, monkeypatch: pytest.MonkeyPatch, program: str
 ) -> None:
-    monkeypatch.setattr(sys, "executable", program)
-    with DecodingProcesses() as processes:
-        assert same(photo, processes) and processes._own.process is None
+    content, pixels = read_resized(photo, TRANSFORM)
+    for executable in (program, sys.executable):  # the second is not even tried, so soon after the first
+        monkeypatch.setattr(sys, "executable", executable)
+        found = processes.read_resized(photo, TRANSFORM)
+        assert found[0] == content and np.array_equal(found[1], pixels) and not processes._all
 
 
 def test_a_worker_that_may_have_no_children_of_multiprocessing_has_these(
-    photo: Path, monkeypatch: pytest.MonkeyPatch
+    photo: Path, processes: DecodingProcesses, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(multiprocessing.current_process()._config, "daemon", True)  # type: ignore[attr-defined]
     with pytest.raises(AssertionError, match="daemonic"):
         multiprocessing.get_context("spawn").Process(target=print).start()
-    with DecodingProcesses() as processes:
-        assert same(photo, processes) and processes._own.process is not None
+    assert same(photo, processes)
 
 
 HOLD = """
-import sys
+import os, sys
 from pathlib import Path
-from tests.unit.test_decoding_processes import TRANSFORM, DecodingProcesses
-processes = DecodingProcesses()
-processes.read_resized(Path(sys.argv[1]), TRANSFORM)
-print(processes._own.process.pid, flush=True)
+from quorate.pixels.decoding_processes import ImageTransform, lasting_processes
+
+def decoder():
+    lasting_processes().read_resized(Path(sys.argv[1]), ImageTransform(8, False, "bicubic", (0,) * 3, (1,) * 3))
+    (process,) = lasting_processes()._all
+    return process.pid
+
+first = decoder()
+if not os.fork():  # this one outlives the program
+    print(first, decoder(), flush=True)
 sys.stdin.readline()
 """
 
 
+def has_ended(command_line: Path) -> bool:
+    try:
+        return not command_line.read_bytes()  # ended, though perhaps not waited for
+    except FileNotFoundError, ProcessLookupError:
+        return True
+
+
 @needs_proc
-def test_if_the_program_is_killed_its_processes_end(photo: Path) -> None:
+def test_the_processes_end_with_their_program_and_a_fork_has_its_own(photo: Path) -> None:
     environment = os.environ | {"PYTHONPATH": str(Path(__file__).parents[2])}
     with subprocess.Popen(
         [sys.executable, "-c", HOLD, photo], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment
     ) as program:
         assert program.stdout is not None
-        own = Path("/proc", program.stdout.readline().strip(), "cmdline")
-        assert b"decoding_processes" in own.read_bytes()
+        own, of_fork = (Path("/proc", pid, "cmdline") for pid in program.stdout.readline().split())
+        assert own != of_fork and b"decoding_processes" in own.read_bytes()
         program.kill()
-
-    def has_ended() -> bool:
-        try:
-            return not own.read_bytes()  # ended, though perhaps not waited for
-        except FileNotFoundError, ProcessLookupError:
-            return True
-
-    eventually(has_ended, "the decoding process ends")
+        eventually(lambda: has_ended(own), "the process of the killed program ends")
+        assert not has_ended(of_fork)
+    eventually(lambda: has_ended(of_fork), "the process of the fork ends with it")

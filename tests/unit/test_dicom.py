@@ -5,7 +5,7 @@ import sys
 import traceback
 import warnings
 import zlib
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
 import imagecodecs
@@ -171,7 +171,7 @@ def test_every_reader_gives_the_same_pixels(tmp_path: Path) -> None:
     path, transform = tmp_path / "IM1", ImageTransform(16, False, "bicubic", (0.0,) * 3, (1.0,) * 3)
     path.write_bytes((SHIPPED / "MR_small_jpeg_ls_lossless.dcm").read_bytes())
     expected = transform.resized(decode(path.read_bytes()))
-    with DecodingProcesses() as processes:
+    with closing(DecodingProcesses()) as processes:
         assert np.array_equal(processes.read_resized(path, transform)[1], expected)
 
 

@@ -25,3 +25,12 @@ def read_input(path: Path, backbone: Backbone, reader: Reader = read_resized) ->
         return digest(data), backbone.preprocess(decode(path, data))
     content, pixels = reader(path, transform)
     return content, torch.from_numpy(transform.scaled(pixels))
+
+
+def read_for_encoding(path: Path, backbone: Backbone, reader: Reader) -> tuple[str, torch.Tensor]:
+    """The same as `read_input`, but uint8 for a backbone that scales its images itself."""
+    # The class must say so: a plugin may pass unknown names on to another backbone, and still expect floats.
+    if backbone.transform and hasattr(type(backbone), "takes_bytes") and backbone.takes_bytes:
+        content, pixels = reader(path, backbone.transform)
+        return content, torch.from_numpy(pixels)
+    return read_input(path, backbone, reader)

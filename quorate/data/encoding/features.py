@@ -12,19 +12,21 @@ import os
 import struct
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence, Sized
+from concurrent.futures import Executor
 from contextlib import closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
-from itertools import chain, islice
+from itertools import chain, cycle, islice
 from pathlib import Path
 from typing import cast
 
 import numpy as np
 import torch
 
-from quorate.data.encoding.backbone_input import min_side, read_input
+from quorate.data.encoding.backbone_input import min_side, read_for_encoding
 from quorate.data.encoding.encoding_progress import EncodingRate, Step, progress_of, report
 from quorate.data.encoding.prefetch import decoder_count, decoders, prefetch, run_to_end
+from quorate.data.encoding.reused_batches import ReusedBatch
 from quorate.data.feature_cache.cache import IMAGE, FeatureCache, image_key
 from quorate.data.feature_cache.claims import EncodingClaims
 from quorate.data.feature_cache.sqlite_store import Read
@@ -35,7 +37,7 @@ from quorate.models._clip import Clip
 from quorate.models._inner_blocks import WithStatistics, inner_blocks
 from quorate.models._reproducible import one_by_one
 from quorate.models._weights_hash import SETTLED_S
-from quorate.pixels.decoding_processes import DecodingProcesses, Reader, read_resized
+from quorate.pixels.decoding_processes import Reader, lasting_processes, read_resized
 from quorate.pixels.image_files import read
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import DataError
@@ -62,9 +64,8 @@ MANY_FILES = 1000
 FEW_CORES = 2
 """Up to this number, threads decode faster than processes."""
 
-Decode = Callable[[Iterable[str], Iterable[Path]], Iterator[torch.Tensor | DataError]]
-"""From keys and their files to pixels, float32 (3, H, W), or to why there are none, in this order."""
-
+Decode = Callable[[dict[str, Path]], tuple[torch.Tensor, dict[Path, DataError]]]
+"""From files by their keys to the pixels of those that can be read, in this order, and to why the others cannot."""
 
 Keys = Callable[[Sequence[Path]], Iterable[str]]
 
@@ -84,8 +85,9 @@ class Encoded:
 class _Chunk:
     """Some files. keys: those of all, in order. cached: features found in the cache.
 
-    fresh: images to encode here, with one file for each key; pixels: theirs, float32 (F, 3, H, W). claimed: images that
-    another process is encoding. unreadable: why files have no pixels. paths: of all files, in order.
+    fresh: images to encode here, with one file for each key; pixels: theirs, (F, 3, H, W), which the chunk after the
+    next overwrites. claimed: images that another process is encoding. unreadable: why files have no pixels.
+    paths: of all files, in order.
     """
 
     keys: list[str]
@@ -286,9 +288,8 @@ class Features:
         """The files in chunks that have at most `_chunk_size` images to encode, already decoded."""
         seen: set[str] = set()  # keys in earlier chunks: they are encoded already, or about to be
         rest = iter(paths)
-        with self._image_cache.reading() as cached, DecodingProcesses() as processes, decoders() as pool:
-            pixels = partial(self._pixels, fastest_reader(count, processes))
-            decode: Decode = partial(pool.map, pixels if claims else partial(or_error, pixels))
+        with self._image_cache.reading() as cached, decoders() as pool:
+            decode = self._decoder(pool, fastest_reader(count), skips_unreadable=not claims)
             while some := list(islice(rest, MAX_CHUNK)):
                 each = pool.map if len(some) > FEW_FILES else map  # which starts no threads
                 keys_of = cast(Keys, partial(each, self._key if claims else self._key_or_name))
@@ -318,11 +319,24 @@ class Features:
             claims.drop(done)
         wanted = {k: path for k, path in missing.items() if k in mine and k not in done}
         claimed = {k: path for k, path in missing.items() if k not in mine}
-        decoded = dict(zip(wanted, decode(wanted, wanted.values()), strict=True))
-        pixels = {k: found for k, found in decoded.items() if isinstance(found, torch.Tensor)}
-        unreadable = {wanted[k]: found for k, found in decoded.items() if isinstance(found, DataError)}
-        fresh, stacked = {k: wanted[k] for k in pixels}, torch.stack(list(pixels.values()) or [torch.zeros(0)])
-        return _Chunk(list(missing), done, fresh, stacked, claimed, unreadable)
+        pixels, unreadable = decode(wanted)
+        fresh = {k: path for k, path in wanted.items() if path not in unreadable}
+        return _Chunk(list(missing), done, fresh, pixels, claimed, unreadable)
+
+    def _decoder(self, pool: Executor, reader: Reader, *, skips_unreadable: bool) -> Decode:
+        """The threads of the pool fill two batches in turn: one is encoded while the other is decoded."""
+        batches = cycle([ReusedBatch(), ReusedBatch()])
+
+        def decode(files: dict[str, Path]) -> tuple[torch.Tensor, dict[Path, DataError]]:
+            batch = next(batches)
+            batch.begin(len(files))
+            fill = partial(self._fill, batch, reader)
+            jobs = range(len(files)), files, files.values()
+            errors = list(pool.map(partial(or_error, fill) if skips_unreadable else fill, *jobs))
+            unreadable = {path: error for path, error in zip(files.values(), errors, strict=True) if error}
+            return batch.rows([row for row, path in enumerate(files.values()) if path not in unreadable]), unreadable
+
+        return decode
 
     def _key(self, path: Path) -> str:
         return image_key(read(path), min_side(self.backbone))
@@ -332,12 +346,12 @@ class Features:
         key = or_error(self._key, path)
         return key if isinstance(key, str) else f"unreadable:{digest(os.fsencode(path))}"
 
-    def _pixels(self, reader: Reader, key: str, path: Path) -> torch.Tensor:
+    def _fill(self, batch: ReusedBatch, reader: Reader, row: int, key: str, path: Path) -> None:
         # The file is read again, because the files of a whole chunk may not fit into memory.
-        content, pixels = read_input(path, self.backbone, reader)
+        content, pixels = read_for_encoding(path, self.backbone, reader)
         if not key.startswith(IMAGE + content):
             raise DataError(f"cannot use {path}: it was changed while it was read")
-        return pixels
+        batch.put(row, pixels)
 
     def _encode(self, chunk: _Chunk, *, is_alone: bool) -> dict[str, bytes]:
         """Encode and cache the fresh images of a chunk.
@@ -346,10 +360,10 @@ class Features:
         """
         with one_by_one() if is_alone else nullcontext():
             rows = self.backbone.encode_images(chunk.pixels).to(torch.float16)
-        for path, row in zip(chunk.fresh.values(), rows, strict=True):
-            if not bool(row.isfinite().all()):
+        for path, is_finite in zip(chunk.fresh.values(), rows.isfinite().all(dim=1).tolist(), strict=True):
+            if not is_finite:
                 raise DataError(f"cannot use {path}: the backbone's feature of it is not finite in half precision")
-        features = {k: row.numpy().astype("<f2").tobytes() for k, row in zip(chunk.fresh, rows, strict=True)}
+        features = {k: row.tobytes() for k, row in zip(chunk.fresh, rows.numpy().astype("<f2"), strict=True)}
         return features if is_alone else self._image_cache.write(features)
 
     def _encode_classes(self, names: dict[str, str], prompts: Sequence[str]) -> dict[str, bytes]:
@@ -381,9 +395,9 @@ def or_error[T](work: Callable[..., T], *args: object) -> T | DataError:
         return e.with_traceback(None)
 
 
-def fastest_reader(files: int, processes: DecodingProcesses) -> Reader:
+def fastest_reader(files: int) -> Reader:
     """The fastest way to decode so many files on this machine."""
-    return read_resized if files < MANY_FILES or decoder_count() <= FEW_CORES else processes.read_resized
+    return read_resized if files < MANY_FILES or decoder_count() <= FEW_CORES else lasting_processes().read_resized
 
 
 def remembered_keys(read_keys: Keys, cache: FeatureCache, min_side: int, paths: Sequence[Path]) -> list[str]:

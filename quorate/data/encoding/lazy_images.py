@@ -22,7 +22,7 @@ from quorate.data.encoding.prefetch import decoders, prefetch
 from quorate.data.encoding.tensor_cache import TensorCache
 from quorate.infra import activity
 from quorate.models._base import Backbone
-from quorate.pixels.decoding_processes import DecodingProcesses, Reader
+from quorate.pixels.decoding_processes import Reader
 from quorate.pixels.image_transform import ImageTransform
 from quorate.schemas.errors import DataError
 
@@ -88,8 +88,8 @@ class LazyImages:
 
     def _prepared(self, chosen: Sequence[torch.Tensor]) -> Iterator[torch.Tensor]:
         """The batches on the CPU. Only this thread draws random numbers, so the number of cores changes nothing."""
-        with DecodingProcesses() as processes, decoders() as pool:
-            reader = fastest_reader(sum(map(len, chosen)), processes)
+        with decoders() as pool:
+            reader = fastest_reader(sum(map(len, chosen)))
             begun = (self._begin(batch, pool, reader) for batch in chosen)
             waiting = deque(islice(begun, max(1, AHEAD // max([1, *map(len, chosen)]))))
             while waiting:
@@ -140,8 +140,8 @@ def pixel_stream(paths: Iterable[Path], backbone: Backbone, together: int) -> Ge
     paths, count = counted(paths)
 
     def groups(rest: Iterator[Path]) -> Iterator[list[torch.Tensor | DataError]]:
-        with DecodingProcesses() as processes, decoders() as pool:
-            reader = fastest_reader(count, processes)
+        with decoders() as pool:
+            reader = fastest_reader(count)
             pixels = partial(or_error, lambda path: read_input(path, backbone, reader)[1])
             while some := list(islice(rest, together)):
                 yield list(pool.map(pixels, some))
