@@ -94,7 +94,7 @@ def rows(files: Sequence[Path], folder: Path, repetitions: int) -> Iterator[list
 
 
 @click.command(help=__doc__)
-@click.option("--images", default=4096, type=click.IntRange(features.MANY_FILES), help="JPEG files in a task.")
+@click.option("--images", default=2048, type=click.IntRange(features.MANY_FILES), help="JPEG files in a task.")
 @click.option("--side", default=224, help="Their pixels a side.")
 @click.option("--repetitions", default=3)
 def main(images: int, side: int, repetitions: int) -> None:
