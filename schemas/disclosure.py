@@ -410,7 +410,7 @@ DISCLOSURES = (
         {
             "ClientResult": "class_changes",
             "comparisons": "equal_classes",
-            "Predictions": "histograms",
+            "Predictions": "histograms other_pairs",
             "Histogram": "own others",
         },
         kind=Kind.HISTOGRAMS,
@@ -499,9 +499,10 @@ DISCLOSURES = (
 """What leaves at the lower levels."""
 
 POOL_ONLY = {
-    "ClientResult": "pooled_recalls",
+    "ClientResult": "pooled_recalls exchanges",
+    "Contradiction": "classes fewer more zero_shot_agrees_with",
     "Description": "split client_classes",
-    "SplitRecord": "keys is_complete keeps_groups had_folds folds labels seen",
+    "SplitRecord": "keys is_complete keeps_groups had_folds folds labels seen copies",
     "SplitChanges": "copied grouped shared",
 }
 """Fields that only a simulation fills."""

@@ -40,6 +40,7 @@ class SplitRecord(Frozen):
     folds: if the run cross-validates, the hashes of the contents, names and groups of the training images in each fold.
     labels: by class, the hashes of its images' contents. A stored record may lack them.
     seen: the hashes of the contents and names of the images that these parts leave out (see `seen_images`).
+    copies: for each set of copies or near copies, the hashes of its contents. Only intervals need them.
     """
 
     keys: dict[Use, Keys] = Field(repr=False)
@@ -49,6 +50,7 @@ class SplitRecord(Frozen):
     folds: tuple[Keys, ...] = Field(default=(), repr=False, exclude_if=lambda folds: not folds)
     labels: dict[str, Keys] = Field(default={}, repr=False, exclude_if=lambda labels: not labels)
     seen: dict[Scored, Keys] = Field(default={}, repr=False, exclude_if=lambda seen: not seen)
+    copies: tuple[Keys, ...] = Field(default=(), repr=False, exclude_if=lambda copies: not copies)
 
     def without_labels(self) -> "SplitRecord":
         """Only the split."""

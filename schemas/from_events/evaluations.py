@@ -24,11 +24,11 @@ from quorate.schemas.scores.class_scores import (
     ClassScores,
     Predictions,
     Scores,
-    _pooled,
     add_up,
     class_scores,
     mean_scores,
     named_score,
+    pooled_histograms,
 )
 from quorate.schemas.scores.histograms import ROC_CORNER
 from quorate.schemas.scores.intervals import effective_size
@@ -366,7 +366,7 @@ class Evaluations:
         if not (mode or (earlier and self.spec.get("all_images"))):
             return []
         validation, test = self._of_validation(version), self._of_clients(version)
-        tests = [ThresholdTest.model_construct(validation=_pooled(validation), test=_pooled(test))]
+        tests = [ThresholdTest.model_construct(validation=pooled_histograms(validation), test=pooled_histograms(test))]
         return decisions(self.score, len(self.classes), tests, {} if mode else earlier)
 
     def _threshold_tests(self, version: int) -> list[ThresholdTest]:

@@ -14,6 +14,7 @@ from pydantic import Field
 
 from quorate.schemas.base import Frozen
 from quorate.schemas.scores.class_scores import ImageCount, Share
+from quorate.schemas.scores.intervals import Estimate, Z
 
 Asked = Literal[
     "own_images", "equal_classes", "other_owners", "personal", "earlier", "probe",
@@ -110,3 +111,11 @@ def difference(parts: Sequence[Paired], z: float, *, by_images: bool = False) ->
     after = round(sum(weight * part.after for weight, part in weighted), 9)
     variance = sum(weight**2 * part.variance + 2 * weight**3 * part.cubes for weight, part in weighted)
     return Difference(before=before, after=after, gain=round(after - before, 6), margin=min(WIDEST, z * sqrt(variance)))
+
+
+def tested(parts: Sequence[Paired]) -> tuple[Estimate, float]:
+    """The difference over all images of the parts, with a 95 % interval that stands by itself, and its two-sided p."""
+    found = difference(parts, z=1.0, by_images=True)
+    value, error = round(found.after - found.before, 9), found.margin or 1.0
+    estimate = Estimate(value=value, low=max(-1.0, value - Z * error), high=min(1.0, value + Z * error))
+    return estimate, 2 * NormalDist().cdf(-abs(value) / error)

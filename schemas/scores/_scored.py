@@ -114,6 +114,9 @@ class Evaluation(Frozen):
     calibration: Calibration
     lacking: tuple[str, ...] = Field(description="classes that the model lacks; their images count as wrong")
     seen: Seen | None = Field(description="null if the record of the run's split is not on this machine")
+    is_vouched_for: bool = Field(
+        default=False, exclude_if=operator.not_, description="with --unseen: the user states that no image was learned"
+    )
     mistakes: tuple[Mistake, ...] = Field(description="all of them, the surest first")
     unreadable: tuple[str, ...] = Field(description="why files were left out, a line for each")
     notes: tuple[str, ...] = Field(description="on the model, and on how the images were read")

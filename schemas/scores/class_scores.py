@@ -54,6 +54,7 @@ class Predictions(Frozen):
     Several labels and captions have no cells, but the number of `images`, and `labels` or `retrieval`.
     histograms: by class. In a task with several clients, the first has those of all, and the others have none.
     grouped_pairs: by class, how many pairs of its images belong to one group, such as a patient, or are copies.
+    other_pairs: the same for the images that lack the class. If it is missing, any of the other pairs may be of these.
     """
 
     cells: Annotated[tuple[Cell, ...], Field(max_length=2**20)] = ()
@@ -63,6 +64,7 @@ class Predictions(Frozen):
     retrieval: Retrieval | None = Field(default=None, exclude_if=operator.not_)
     histograms: dict[ClassNumber, Histogram] = Field(default={}, exclude_if=operator.not_)
     grouped_pairs: dict[ClassNumber, ImageCount] = Field(default={}, exclude_if=operator.not_)
+    other_pairs: dict[ClassNumber, ImageCount] = Field(default={}, exclude_if=operator.not_)
 
     @property
     def total(self) -> int:
@@ -238,7 +240,7 @@ def _ratio(part: int, whole: int) -> float | None:
     return part / whole if whole else None
 
 
-def _pooled(predictions: Sequence[Predictions]) -> dict[int, Histogram]:
+def pooled_histograms(predictions: Sequence[Predictions]) -> dict[int, Histogram]:
     """The histogram of each class over all owners; none unless they count exactly the images of these owners."""
     pooled, total = Histogram.totals(one.histograms for one in predictions), sum(one.total for one in predictions)
     images, unknown = class_totals(predictions)[0], _unknown(predictions)
@@ -250,12 +252,12 @@ def _rankings(predictions: Sequence[Predictions]) -> dict[int, dict[str, Any]]:
     """By class, the fields of ClassScores that rank images. They come from the histograms where there are some."""
     aucs, precisions = _aucs(predictions), _average_precisions(predictions)
     found = {c: {"auc": aucs.get(c), "average_precision": precisions.get(c)} for c in {*aucs, *precisions}}
-    for c, histogram in _pooled(predictions).items():
+    for c, histogram in pooled_histograms(predictions).items():
         auc, error = histogram.auc() or (None, None)
         if len(predictions) > 1:
             precision = histogram.average_precision() if c in precisions else None
             found[c] = {"auc": auc, "auc_error": error, "average_precision": precision}
-        elif c in aucs:  # a single owner has ranked all images itself, and rounded to four digits
+        elif c in aucs:  # a single owner has ranked all images itself, and has kept four digits or more
             found[c]["auc_error"] = 5e-5
     return found
 

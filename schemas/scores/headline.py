@@ -39,6 +39,9 @@ class Headline(Frozen):
     images: NonNegativeInt = Field(default=0, description="number of test images")
     units: float = Field(default=0.0, ge=0, description="how many independent images they are worth")
     zero_shot: float | None = Field(default=None, description="the score without training, on the same images")
+    commonest: float | None = Field(
+        default=None, description="the share of the commonest class, which is the accuracy of always naming it"
+    )
     is_noisy: bool = Field(
         default=False, description="all figures come from noisy counts, in which a private group counts once"
     )
@@ -64,7 +67,7 @@ class Headline(Frozen):
 
     def without_score(self, why: Unstated) -> Self:
         """Return it with the number of images alone."""
-        return self.model_copy(update={"score": None, "zero_shot": None, "unstated": why})
+        return self.model_copy(update={"score": None, "zero_shot": None, "commonest": None, "unstated": why})
 
     @property
     def cell(self) -> str:

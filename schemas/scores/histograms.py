@@ -71,10 +71,30 @@ class Histogram(Frozen):
         tied = sum(n * self.others.get(at, 0) for at, n in self.own.items())
         return (2 * right_or_tied - tied) / (2 * pairs), tied / (2 * pairs)
 
-    def average_precision(self) -> float | None:
-        """As in scikit-learn, with the images of one bin tied; None without own images."""
-        total = sum(self.own.get(at, 0) * own / (own + others) for at, own, others in self._from_the_top())
-        return min(1.0, total / self.above()[0]) if self.own else None
+    def spreads(self) -> tuple[float, float]:
+        """The variances of the share of its pairs that are in the right order: for an own image, and for another."""
+        if (found := self.auc()) is None:
+            return 0.0, 0.0
+        positives, negatives = self.above()
+        of_own = of_others = 0.0
+        for at, own, others in self._from_the_top():
+            hits, misses = self.own.get(at, 0), self.others.get(at, 0)
+            of_own += hits * (1 - (others - misses / 2) / negatives - found[0]) ** 2
+            of_others += misses * ((own - hits / 2) / positives - found[0]) ** 2
+        return of_own / positives, of_others / negatives
+
+    def average_precision(self, *, of_others: bool = False) -> float | None:
+        """As in scikit-learn, with the images of one bin tied; None without own images.
+
+        of_others: no hit counts itself. One that ranks above all others then has the usual mean.
+        """
+        if not self.own:
+            return None
+        total = 0.0
+        for at, own, others in self._from_the_top():
+            taken = own + others - of_others
+            total += self.own.get(at, 0) * ((own - of_others) / taken if taken else self.average_precision() or 0.0)
+        return min(1.0, total / self.above()[0])
 
     def best_edge(self, score: str, classes: int) -> int:
         """The bin above which images should get the class. It lies midway between two bins with images.

@@ -4,9 +4,9 @@ They need only counts, so they are the same whether the images are here or at si
 as a bootstrap would. They are conservative if a patient's images vary much, and not corrected for many comparisons.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from math import sqrt
-from statistics import NormalDist, harmonic_mean
+from statistics import NormalDist
 
 from quorate.schemas.base import Frozen
 
@@ -78,15 +78,6 @@ def auc_interval(value: float, m: float, n: float, observed: float = 0.0) -> Est
         return abs(area - value) <= Z * sqrt(factor * assumed(area))
 
     return Estimate(value=value, low=_last(fits, value, 0.0), high=_last(fits, value, 1.0))
-
-
-def mean_auc_interval(value: float, sizes: Sequence[tuple[float, float]], variance: float) -> Estimate:
-    """Return the mean AUC of several labels, as if these were independent, or wider if its variance demands that.
-
-    sizes: for each label, how many independent images have it and lack it.
-    """
-    with_label, without = (len(sizes) * harmonic_mean(side) for side in zip(*sizes, strict=True))
-    return auc_interval(value, with_label, without, variance)
 
 
 def _last(fits: Callable[[float], bool], inside: float, outside: float) -> float:

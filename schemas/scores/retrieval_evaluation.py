@@ -1,5 +1,6 @@
 """What `quorate evaluate` finds on images with captions. Shares are 0 to 1."""
 
+import operator
 from typing import Literal
 
 from pydantic import Field
@@ -36,6 +37,9 @@ class RetrievalEvaluation(Frozen):
     by: dict[str, dict[str, Recalls]] = Field(description="on all images, for each value of each column")
     over_zero_shot: RecallGain = Field(description="the gain over the frozen backbone, on `unseen` if it is there")
     seen: Seen | None = Field(description="null if the record of the run's split is not on this machine")
+    is_vouched_for: bool = Field(
+        default=False, exclude_if=operator.not_, description="with --unseen: the user states that no image was learned"
+    )
     unreadable: tuple[str, ...] = Field(description="why files were left out, a line for each")
     notes: tuple[str, ...] = Field(description="on the model, and on how the images were read")
     other: "RetrievalEvaluation | None" = Field(default=None, description="a second model on the same images")

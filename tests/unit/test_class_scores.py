@@ -8,7 +8,7 @@ from pydantic import ValidationError
 from sklearn import metrics
 from sklearn.metrics import f1_score, precision_score, recall_score, roc_auc_score
 
-from quorate.schemas.scores.class_scores import Predictions, _pooled, add_up, class_scores, macro
+from quorate.schemas.scores.class_scores import Predictions, add_up, class_scores, macro, pooled_histograms
 from quorate.schemas.scores.thresholds import ThresholdTest, decisions
 from quorate.workers.scoring import predictions
 from quorate.workers.scoring.predictions import count_predictions
@@ -106,7 +106,9 @@ def test_a_threshold_is_the_best_on_validation_images_and_is_scored_on_test_imag
     y = (torch.arange(60) % 6 == 0).long()
     noise = torch.randn(2, 60, 2, generator=torch.Generator().manual_seed(0))
     val, test = noise + torch.eye(2)[y] - torch.tensor([0, 6])  # the rare class is never the likeliest
-    counted = ThresholdTest(validation=_pooled([count_predictions(val, y)]), test=_pooled([count_predictions(test, y)]))
+    counted = ThresholdTest(
+        validation=pooled_histograms([count_predictions(val, y)]), test=pooled_histograms([count_predictions(test, y)])
+    )
     _, rare = (decided.scores for decided in decisions(score, 2, [counted]))
     measure, chances = getattr(metrics, f"{score}_score"), val.softmax(dim=1)[:, 1]
     assert measure(y, chances > rare.probability) == pytest.approx(max(measure(y, chances >= p) for p in chances[::6]))

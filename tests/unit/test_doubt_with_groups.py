@@ -3,7 +3,6 @@
 import json
 from types import SimpleNamespace
 
-import numpy as np
 import pytest
 import torch
 from pydantic import ValidationError
@@ -156,10 +155,9 @@ def test_a_personal_model_takes_no_chance_for_a_gap():
 
 def test_equal_frames_change_no_figure_of_an_evaluation():
     def figures(sizes):
-        part, hot = frames(40, sizes), np.eye(4, dtype=bool)
-        given, flagged = part.logits.double().softmax(dim=1).numpy(), (part._distances > 3).numpy()
-        truth, predicted = hot[part.y.numpy()], hot[given.argmax(axis=1)]
-        answers = Answers(tuple("abcd"), truth, predicted, given, part.units.numpy(), unfamiliar=flagged)
+        part, hot = frames(40, sizes), torch.eye(4, dtype=torch.bool)
+        given, flagged = part.logits.double().softmax(dim=1), part._distances > 3
+        answers = Answers(tuple("abcd"), hot[part.y], hot[given.argmax(dim=1)], given, part.units, unfamiliar=flagged)
         found = calibration(answers)
         shares = [scores(answers).flags.unfamiliar, *(b.right for b in found.bins)]
         return [found.gap, found.error, *(x for share in shares for x in (share.value, share.low, share.high))]

@@ -5,14 +5,19 @@ from math import sqrt
 
 import numpy as np
 import pytest
+import torch
 
 from quorate.schemas.scores.headline import Headline
 from quorate.schemas.scores.intervals import Estimate
 from quorate.schemas.scores.more_labels import MARGIN, more_labels
 from quorate.schemas.scores.noisy import NoisyShare
-from quorate.use.scoring.intervals import share_or_none
+from quorate.workers.scoring._pairing import share
 
 TRIALS = 60
+
+
+def _share(is_right: np.ndarray, units: np.ndarray) -> Estimate:
+    return share(torch.tensor(is_right), torch.tensor(units))
 
 
 def _half(score) -> float:
@@ -20,7 +25,7 @@ def _half(score) -> float:
 
 
 def _of_count(right: int, images: int) -> Headline:
-    return Headline(score=share_or_none(np.arange(images) < right, np.arange(images)), images=images, units=images)
+    return Headline(score=_share(np.arange(images) < right, np.arange(images)), images=images, units=images)
 
 
 def _assert_fits(trial: Callable[[np.random.Generator], float]) -> None:
@@ -35,9 +40,9 @@ def test_the_labels_that_it_asks_for_give_five_points(accuracy, patients, each):
     def trial(generator):
         units = np.repeat(np.arange(patients), each)
         is_right = (generator.random(patients) < accuracy)[units]
-        added = more_labels(Headline(score=share_or_none(is_right, units), images=len(units))).labels
+        added = more_labels(Headline(score=_share(is_right, units), images=len(units))).labels
         is_right = np.concatenate([is_right, generator.random(added) < accuracy])
-        return _half(share_or_none(is_right, np.concatenate([units, patients + np.arange(added)])))
+        return _half(_share(is_right, np.concatenate([units, patients + np.arange(added)])))
 
     _assert_fits(trial)
 

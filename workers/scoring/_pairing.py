@@ -6,6 +6,7 @@ from quorate.data.images import Indices
 from quorate.data.splitting.group_split import units_of
 from quorate.data.splitting.owners import Owner
 from quorate.schemas.scores._paired import Paired
+from quorate.schemas.scores.intervals import Estimate, share_interval
 
 
 def units_in(owner: Owner, part: Indices) -> torch.Tensor:
@@ -19,6 +20,11 @@ def grouped_pairs(units: torch.Tensor) -> int:
     """How many pairs of images are in the same unit."""
     sizes = units.bincount()
     return int((sizes * (sizes - 1)).sum()) // 2
+
+
+def share(hits: torch.Tensor, units: torch.Tensor) -> Estimate | None:
+    """The share of hits among some images, with its interval; None without images."""
+    return share_interval(int(hits.sum()), len(hits), grouped_pairs(units))
 
 
 def paired(

@@ -94,11 +94,7 @@ class Scored:
     @property
     def predictions(self) -> Predictions:
         """Without histograms, which `pooled` makes for all clients of a task."""
-        counts = count_predictions(self.logits, self.y, with_histograms=False)
-        if self.units is None or not grouped_pairs(self.units):
-            return counts
-        grouped = {c: pairs for c, has in _classes(self.y) if (pairs := grouped_pairs(self.units[has]))}
-        return counts.model_copy(update={"grouped_pairs": grouped})
+        return count_predictions(self.logits, self.y, self.units, with_histograms=False)
 
 
 @dataclass(frozen=True)

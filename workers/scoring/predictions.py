@@ -1,4 +1,7 @@
-"""Counts what a model predicts for test images, class by class, and how well its probabilities rank them."""
+"""Counts what a model predicts for test images, class by class, and how well its probabilities rank them.
+
+Runs, sites and `evaluate` all count here, and `schemas.scores.tally` makes the scores.
+"""
 
 import math
 from collections import Counter
@@ -10,25 +13,36 @@ from quorate.learning.objectives import log_odds, retrieval_ranks
 from quorate.schemas.objective import ABSENT, PRESENT, UNKNOWN
 from quorate.schemas.scores.class_scores import LabelCounts, Predictions, Retrieval
 from quorate.schemas.scores.histograms import REACH, Histogram, resolution
+from quorate.workers.scoring._pairing import grouped_pairs
 from quorate.workers.scoring.ranking import ranked_pairs
 
 COMPARISONS = 2**22
 """Logits that are put into bins at the same time, to limit the memory."""
 
 
-def count_predictions(logits: torch.Tensor, y: torch.Tensor, *, with_histograms: bool = True) -> Predictions:
-    """The predictions for images as counts. logits: float32 (N, classes). y: as in `Examples`."""
+def count_predictions(
+    logits: torch.Tensor, y: torch.Tensor, units: torch.Tensor | None = None, *,
+    taken: torch.Tensor | None = None, with_histograms: bool = True,
+) -> Predictions:  # fmt: skip
+    """The predictions for images as counts. logits: (N, classes). y: as in `Examples`. units: as in `Scored`.
+
+    taken: the answers in the form of y, if they are not the likeliest class or the labels above one half.
+    """
     if not len(y):
         return Predictions()
     if y.is_floating_point():
         return _of_captions(logits, y)
     logits, y = logits.cpu(), y.cpu()
     odds, has = _one_vs_rest(logits, y)
-    auc, bins = _auc(odds, has), histograms(logits, y) if with_histograms else {}
+    counts: dict[str, object] = {"auc": _auc(odds, has), "histograms": histograms(logits, y) if with_histograms else {}}
+    if units is not None and grouped_pairs(units):
+        counts["grouped_pairs"] = {c: n for c, own in enumerate(has.T == PRESENT) if (n := grouped_pairs(units[own]))}
+        counts["other_pairs"] = {c: grouped_pairs(units[others]) for c, others in enumerate(has.T == ABSENT)}
     if y.dim() > 1:
-        return Predictions(images=len(y), labels=_of_labels(odds, has), auc=auc, histograms=bins)
-    cells = sorted(Counter(zip(y.tolist(), logits.argmax(dim=1).tolist(), strict=True)).items())
-    return Predictions(cells=tuple((*cell, n) for cell, n in cells), auc=auc, histograms=bins)
+        labels = _of_labels(odds, has, odds > 0 if taken is None else taken)
+        return Predictions.model_validate(counts | {"images": len(y), "labels": labels})
+    cells = Counter(zip(y.tolist(), (logits.argmax(dim=1) if taken is None else taken).tolist(), strict=True))
+    return Predictions.model_validate(counts | {"cells": [(*cell, n) for cell, n in sorted(cells.items())]})
 
 
 def histograms(logits: torch.Tensor, y: torch.Tensor, bins_per_unit: int | None = None) -> dict[int, Histogram]:
@@ -70,27 +84,27 @@ def _one_vs_rest(logits: torch.Tensor, y: torch.Tensor) -> tuple[torch.Tensor, t
 
 
 def _auc(odds: torch.Tensor, has: torch.Tensor) -> dict[int, float]:
-    """The AUC of each class that some images have and others do not, rounded to four digits."""
+    """The AUC of each class that some images have and others do not, rounded to keep messages small."""
     wins, pairs = (counts.sum(dim=0) for counts in ranked_pairs(odds, has))
     known = pairs.nonzero()[:, 0]
     auc = wins[known] / pairs[known]
-    return dict(zip(known.tolist(), auc.round(decimals=4).tolist(), strict=True))
+    return dict(zip(known.tolist(), auc.round(decimals=7).tolist(), strict=True))
 
 
-def _of_labels(odds: torch.Tensor, y: torch.Tensor) -> dict[int, LabelCounts]:
-    """Each class is a binary decision. odds: (N, K), log-odds. y: (N, K)."""
+def _of_labels(odds: torch.Tensor, y: torch.Tensor, taken: torch.Tensor) -> dict[int, LabelCounts]:
+    """Each class is a binary decision. odds: log-odds. All are (N, K)."""
     labels = {}
-    for c, (scores, has) in enumerate(zip(odds.T, y.T, strict=True)):
+    for c, (scores, has, gets) in enumerate(zip(odds.T, y.T, taken.T, strict=True)):
         own, others = scores[has == PRESENT].sort().values, scores[has == ABSENT].sort().values
         below = torch.searchsorted(others, own)
         hits = len(own) - torch.searchsorted(own, own)  # with each image of the class as the threshold
-        precision = float((hits / (hits + len(others) - below)).mean()) if len(own) else 0.0
-        right, unknown = int((own > 0).sum()), len(has) - len(own) - len(others)
-        taken = right + int((others > 0).sum())
-        if len(own) or taken or unknown:
-            labels[c] = LabelCounts(
-                images=len(own), taken=taken, right=right, average_precision=round(precision, 4), unknown=unknown
-            )
+        precision = float((hits.double() / (hits + len(others) - below)).mean()) if len(own) else 0.0
+        counts = LabelCounts(
+            images=len(own), taken=int(gets[has != UNKNOWN].sum()), right=int(gets[has == PRESENT].sum()),
+            average_precision=round(precision, 7), unknown=len(has) - len(own) - len(others),
+        )  # fmt: skip
+        if counts.images or counts.taken or counts.unknown:
+            labels[c] = counts
     return labels
 
 

@@ -10,7 +10,7 @@ import torch
 from quorate.learning.active.archive import Archive
 from quorate.learning.active.held_out import held_out
 from quorate.schemas.scores.intervals import Estimate
-from quorate.use.scoring.intervals import share_or_none
+from quorate.workers.scoring._pairing import share
 
 ALLOWANCE = 0.25
 """If some images were chosen, the upper end has this share fewer errors than Wilson's."""
@@ -25,7 +25,7 @@ def accuracy_so_far(archive: Archive, may_test: torch.Tensor) -> Estimate | None
     if archive.counts.count_nonzero() < 2 or not tests.any():
         return None
     tested = held_out(archive, may_test)
-    found = share_or_none(tested.is_right.numpy(), tested.units.numpy())
+    found = share(tested.is_right, tested.units)
     if found is None or tests.all():
         return found
     return found.model_copy(update={"high": found.high + ALLOWANCE * (1 - found.high)})

@@ -12,7 +12,7 @@ from quorate.schemas.advice import Flag
 from quorate.schemas.errors import PluginError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.from_events.ranking import ClassIntervals
+from quorate.schemas.from_events.ranking import classes_at
 from quorate.schemas.messages import VISITORS
 from quorate.schemas.names import assigned
 from quorate.schemas.report import Report
@@ -71,7 +71,7 @@ def scores_of(report: Report, events: Sequence[Event]) -> EvaluationAtSites:
         headline=report.headline,
         total=_accuracy(*map(sum, zip(*counts.values(), strict=True))) if counts else None,
         owners={owner: _accuracy(*own) for owner, own in counts.items()},
-        classes=ClassIntervals(known, 0).of_classes(),
+        classes=classes_at(known, 0),
         without_scores=tuple(sorted(sites.keys() - {assigned(sites, owner) for owner in counts})),
         warnings=report.warnings,
         left_out=report.trust.left_out if report.trust else 0,

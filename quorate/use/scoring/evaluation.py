@@ -6,7 +6,9 @@ from itertools import chain, compress
 from pathlib import Path
 
 import numpy as np
+import torch
 
+from quorate.data.images import Mask
 from quorate.data.label_matrix import label_matrix
 from quorate.data.splitting.split_gaps import review_of
 from quorate.discovery.options import Option
@@ -18,17 +20,15 @@ from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import THRESHOLD, UNKNOWN
-from quorate.schemas.scores._scored import Evaluation, Gain
+from quorate.schemas.scores._scored import Evaluation
 from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
 from quorate.use.labelled.for_model import labelled_for
 from quorate.use.labelled.source import Labelled, model_names
 from quorate.use.open_model import Opened
-from quorate.use.scoring import intervals
 from quorate.use.scoring.columns import split_by
-from quorate.use.scoring.intervals import Mask
-from quorate.use.scoring.learned import seen_by
 from quorate.use.scoring.retrieval import evaluate_pairs
-from quorate.use.scoring.scores import Answers, calibration, confusion, headline, mistakes, scores
+from quorate.use.scoring.scores import Answers, calibration, gain, headline, mistakes, scores, units_of_intervals
+from quorate.use.scoring.seen import seen_by
 from quorate.use.scoring.shared_names import Translated, asked_of, with_shared_names
 
 
@@ -38,7 +38,7 @@ class _Scored:
 
     evaluation: Evaluation
     answers: Answers
-    is_seen: Mask
+    is_seen: torch.Tensor
 
 
 def evaluate(
@@ -59,8 +59,11 @@ def evaluate(
         split_by(name, labelled)  # a wrong name must not wait for the encoding
     labelled, answered = _answered(classifiers, labelled)
     columns = {name: split_by(name, labelled) for name in by}
+    units = units_of_intervals(labelled.images)
     first, *others = (
-        _scored(model, classifier.renamed, _as_arrays(classifier, answers, labelled), labelled, columns, site=site)
+        _scored(
+            model, classifier.renamed, _as_arrays(classifier, answers, labelled, units), labelled, columns, site=site
+        )
         for model, classifier, answers in zip(models, classifiers, answered, strict=True)
     )
     found = _compared(first, others[0]) if others else first.evaluation
@@ -134,7 +137,7 @@ def _answered(models: Sequence[Translated], labelled: Labelled) -> tuple[Labelle
     return readable, [[a for i, a in enumerate(own) if isinstance(a, Answer) and i not in reasons] for own in found]
 
 
-def _as_arrays(model: Translated, answers: Sequence[Answer], labelled: Labelled) -> Answers:
+def _as_arrays(model: Translated, answers: Sequence[Answer], labelled: Labelled, units: torch.Tensor) -> Answers:
     facts, has_several = model.facts, model.facts.objective == "multi_label"
     classes, unknown = _unknown(facts, labelled)
     names, places = model_names(labelled.images.classes, facts.classes), {name: k for k, name in enumerate(classes)}
@@ -148,14 +151,13 @@ def _as_arrays(model: Translated, answers: Sequence[Answer], labelled: Labelled)
     thresholds = (facts.thresholds or (THRESHOLD,) * len(facts.classes)) if has_several else ()
     return Answers(
         classes=tuple(compress(classes, kept)),
-        truth=truth[:, kept],
-        predicted=(predicted & ~unknown)[:, kept],
-        probabilities=model.merged(probabilities)[:, kept[: len(facts.classes)]],
-        units=labelled.units,
+        labels=torch.tensor(np.where(unknown, UNKNOWN, truth)[:, kept], dtype=torch.int8),
+        predicted=torch.tensor((predicted & ~unknown)[:, kept]),
+        probabilities=torch.tensor(model.merged(probabilities)[:, kept[: len(facts.classes)]]),
+        units=units,
         has_several_labels=has_several,
         unfamiliar=_flag([answer.unfamiliar for answer in answers]),
         unsure=_flag([answer.unsure for answer in answers]),
-        unknown=unknown[:, kept],
         thresholds=tuple(compress(thresholds, kept)),
     )
 
@@ -169,8 +171,8 @@ def _unknown(facts: AdapterFacts, labelled: Labelled) -> tuple[tuple[str, ...], 
     return classes, label_matrix(images, [spelled.get(name, name) for name in classes]) == UNKNOWN
 
 
-def _flag(values: Sequence[bool | None]) -> Mask | None:
-    return None if None in values else np.array(values, dtype=bool)
+def _flag(values: Sequence[bool | None]) -> torch.Tensor | None:
+    return None if None in values else torch.tensor(values)
 
 
 def _scored(
@@ -180,17 +182,18 @@ def _scored(
     facts = Translated(opened.classifier, renamed).facts if renamed else opened.adapter.facts
     paths = list(map(path_text, labelled.images.paths))
     seen, is_seen = seen_by(opened, labelled, site)
+    unseen = answers.take(~is_seen) if _is_part(is_seen) else None
     evaluation = Evaluation(
         model=opened.name,
         sha256=facts.sha256,
         objective="multi_label" if answers.has_several_labels else "single_label",
-        headline=headline(answers, is_seen),
+        headline=headline(answers).without_score("seen") if is_seen.all() else headline(unseen or answers),
         scores=scores(answers),
-        unseen=scores(answers.take(~is_seen)) if _is_part(is_seen) else None,
+        unseen=scores(unseen) if unseen else None,
         by={
             name: {value: scores(answers.take(own)) for value, own in parts.items()} for name, parts in columns.items()
         },
-        confusion=confusion(answers),
+        confusion=answers.counts.cells,
         calibration=calibration(answers),
         lacking=answers.classes[answers.known :],
         seen=seen,
@@ -204,28 +207,17 @@ def _scored(
 def _compared(model: _Scored, other: _Scored) -> Evaluation:
     """With one class per image, only the images count whose class both models know."""
     both, unseen = (model.answers, other.answers), ~(model.is_seen | other.is_seen)
-    shared = ~np.any([own.truth[:, own.known :].any(axis=1) for own in both], axis=0)
+    shared = ~(model.answers.is_lacking | other.answers.is_lacking)
     shared |= all(own.has_several_labels for own in both)
     changes: dict[str, object] = {"other": other.evaluation}
     if shared.any():
-        changes["gain"] = _gain(*(own.take(shared) for own in both))
+        changes["gain"] = gain(*(own.take(shared) for own in both))
     if _is_part(unseen[shared]):
-        changes["unseen_gain"] = _gain(*(own.take(shared & unseen) for own in both))
+        changes["unseen_gain"] = gain(*(own.take(shared & unseen) for own in both))
     return model.evaluation.model_copy(update=changes)
 
 
-def _gain(model: Answers, other: Answers) -> Gain:
-    gain = intervals.gain(model.right, other.right, model.units)
-    if not (model.has_several_labels and other.has_several_labels):
-        return gain
-    shared = sorted(model_names(model.classes[: model.known], other.classes[: other.known]).items())
-    own, others = [model.classes.index(name) for name, _ in shared], [other.classes.index(name) for _, name in shared]
-    rankings = model.probabilities[:, own], other.probabilities[:, others]
-    found = intervals.auc_gain(model.labels[:, own], *rankings, model.units)
-    return gain.model_copy(update={"mean_auc": found[0], "mean_auc_p": found[1]}) if found else gain
-
-
-def _is_part(images: Mask) -> bool:
+def _is_part(images: torch.Tensor) -> bool:
     return bool(images.any() and not images.all())
 
 

@@ -14,6 +14,7 @@ from quorate.learning.inference.classifier import Classifier, Unreadable, readab
 from quorate.learning.inference.embedder import zero_shot_of
 from quorate.reports.retrieval import too_long
 from quorate.schemas.from_events.retrieval import mean_recalls
+from quorate.schemas.scores._paired import tested
 from quorate.schemas.scores.headline import Headline
 from quorate.schemas.scores.intervals import effective_size
 from quorate.schemas.scores.retrieval import Recalls
@@ -21,8 +22,8 @@ from quorate.schemas.scores.retrieval_evaluation import RecallGain, RetrievalEva
 from quorate.use.labelled.source import Labelled
 from quorate.use.open_model import Opened
 from quorate.use.scoring.columns import split_by
-from quorate.use.scoring.intervals import Mask, tested
-from quorate.use.scoring.learned import seen_by
+from quorate.use.scoring.scores import units_of_intervals
+from quorate.use.scoring.seen import seen_by
 from quorate.workers.scoring._pairing import grouped_pairs, paired
 from quorate.workers.scoring.owner_scores import Scored
 from quorate.workers.scoring.recalls import searched
@@ -36,7 +37,7 @@ class _Model:
 
     evaluation: RetrievalEvaluation
     vectors: Scored
-    is_seen: Mask
+    is_seen: torch.Tensor
 
 
 def evaluate_pairs(
@@ -47,7 +48,8 @@ def evaluate_pairs(
         split_by(name, labelled)  # a wrong name must not wait for the encoding
     labelled = labelled.without(_unreadable(zero_shot_of(models[0].classifier), labelled))
     columns = {name: split_by(name, labelled) for name in by}
-    first, *others = (_scored(model, labelled, columns, site) for model in models)
+    units = units_of_intervals(labelled.images)
+    first, *others = (_scored(model, labelled, units, columns, site) for model in models)
     return _compared(first, others[0], _once(labelled.images)) if others else first.evaluation
 
 
@@ -57,13 +59,12 @@ def _unreadable(model: Classifier, labelled: Labelled) -> dict[int, str]:
     return {place: answer.why for place, answer in answers if isinstance(answer, Unreadable)}
 
 
-def _vectors(model: Classifier, labelled: Labelled) -> Scored:
+def _vectors(model: Classifier, labelled: Labelled, units: torch.Tensor) -> Scored:
     """The embeddings of all images and captions. Raises DataError."""
     images = torch.stack([answer.probabilities for answer in readable(model._answers(labelled.images.paths))])
     texts = model.embed_texts(list(chain(*labelled.images.texts)))
     captions = Captions(texts, torch.arange(len(texts)), torch.tensor(list(map(len, labelled.images.texts))))
-    units = replace(labelled, images=replace(labelled.images, copies=())).units  # a run counts only groups
-    return Scored(images, torch.zeros(len(images)), torch.from_numpy(units), captions=captions)
+    return Scored(images, torch.zeros(len(images)), units, captions=captions)
 
 
 def _among(vectors: Scored, places: Places) -> Scored:
@@ -93,16 +94,19 @@ def _headline(recalls: Recalls, searched: Scored) -> Headline:
 
 def _gain(model: Scored, other: Scored, places: Places) -> RecallGain:
     after, before = _among(model, places), _among(other, places)
-    pair = paired(before.hits[:, -1], after.hits[:, -1], after.unit_numbers)
-    mean, p = tested(round(pair.after - pair.before, 6), pair)
+    mean, p = tested([paired(before.hits[:, -1], after.hits[:, -1], after.unit_numbers)])
     return RecallGain(images=len(after.y), mean=mean, p=p)
 
 
 def _scored(
-    opened: Opened, labelled: Labelled, columns: Mapping[str, Mapping[str, Places]], site: Path | None
+    opened: Opened,
+    labelled: Labelled,
+    units: torch.Tensor,
+    columns: Mapping[str, Mapping[str, Places]],
+    site: Path | None,
 ) -> _Model:
-    zero_shot = _vectors(zero_shot_of(opened.classifier), labelled)
-    own = _vectors(opened.classifier, labelled) if opened.classifier.facts.objective == "captions" else zero_shot
+    zero_shot = _vectors(zero_shot_of(opened.classifier), labelled, units)
+    own = _vectors(opened.classifier, labelled, units) if opened.classifier.facts.objective == "captions" else zero_shot
     seen, is_seen = seen_by(opened, labelled, site)
     everything = _once(labelled.images)
     unseen = _unseen(everything, is_seen)
@@ -146,7 +150,7 @@ def _once(images: Images) -> list[int]:
     return [place for place, (content, owner) in enumerate(pairs) if first[content] == owner]
 
 
-def _unseen(places: Places, is_seen: Mask) -> list[int]:
+def _unseen(places: Places, is_seen: torch.Tensor) -> list[int]:
     """Those of the images that were not seen; none if they are all."""
     unseen = [place for place in places if not is_seen[place]]
     return unseen if len(unseen) < len(places) else []

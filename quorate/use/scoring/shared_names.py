@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 import numpy as np
+import numpy.typing as npt
 
 from quorate.data.images import Images
 from quorate.infra.terminal.formatting import listed
@@ -24,7 +25,8 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import ContinuedEvent, first
 from quorate.use.labelled.source import Labelled, model_names
 from quorate.use.open_model import Opened
-from quorate.use.scoring.intervals import Numbers
+
+Numbers = npt.NDArray[np.float64]
 
 FIRST, OTHER, IMAGES = range(3)
 
