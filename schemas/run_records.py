@@ -156,7 +156,7 @@ class Candidate(Frozen):
     models, assignment: as in its commit. sites: for each site that has answered (the pool is ""), the number of its
     clients and the sum of their validation accuracies. by_images: for each of VALIDATION_SCORES, the same with each
     client counting once per validation image. score, predictions: with another `evaluate.score`, its name, and the
-    sites with their predictions for the validation images.
+    sites with their predictions for the validation images. is_untrained: it has learned nothing yet.
     """
 
     version: NonNegativeInt
@@ -166,6 +166,12 @@ class Candidate(Frozen):
     by_images: dict[str, dict[str, tuple[int, float]]] = Field(default={}, exclude_if=operator.not_)
     score: str = Field(default="", exclude_if=operator.not_)
     predictions: tuple[tuple[str, Predictions], ...] = Field(default=(), exclude_if=operator.not_)
+    is_untrained: bool = Field(default=False, exclude_if=operator.not_)
+
+    @property
+    def images(self) -> int:
+        """The number of validation images, as far as it is known."""
+        return sum(count for count, _ in self.by_images.get("accuracy", {}).values())
 
     @property
     def measure(self) -> str:

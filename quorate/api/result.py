@@ -25,6 +25,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.evaluations import Evaluations, mean
+from quorate.schemas.from_events.near_copies import stated
 from quorate.schemas.from_events.short_names import short_names_in, shortened
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event, LedgerEntry
@@ -48,7 +49,7 @@ Row = dict[str, Any]
 
 
 class Result:
-    """The result of a run. Accuracies are shares, 0 to 1, or None where nobody has measured them.
+    """The result of a run. Accuracies are shares, 0 to 1, or None if unmeasured or inflated by near copies.
 
     It describes one version. If the run gets more versions, the scores stay, and so does a model that is in use.
     Whatever would have to read the replaced files raises ConfigError.
@@ -208,7 +209,7 @@ class Result:
         validation: mean of the owners on their validation images; epsilon: spent so far, if the run has `privacy`.
         left_out: who is missing from the means, if anybody is.
         """
-        evaluations, spent = Evaluations(self._events), summary.privacy(self._events)
+        evaluations, spent = stated(Evaluations(self._events)), summary.privacy(self._events)
         closed = {e.version: e.at for e in self._events if e.event == "closed"}
         start, rows = self._events[0].at if self._events else 0.0, []
         for version in sorted(evaluations.accuracies):

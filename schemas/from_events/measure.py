@@ -9,14 +9,17 @@ from statistics import fmean
 from typing import Any
 
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.near_copies import stated
 from quorate.schemas.report import Accuracies, HeldOut, Report
-from quorate.schemas.scores.headline import Measure as Measure  # noqa: PLC0414
+from quorate.schemas.scores.headline import Measure
 from quorate.schemas.scores.ranking import AUC, ZERO_SHOT_AUC, OwnerRanking
 from quorate.schemas.scores.retrieval import Recalls
 
 
 def measure_of(report: Report) -> Measure:
     """Return the name of the figures that `owner_scores` has."""
+    if report.headline.unstated == "near_copies":
+        return report.headline.measure
     return "AUC" if report.ranking else "recall" if report.retrieval else "accuracy"
 
 
@@ -61,10 +64,13 @@ def measured(evaluations: Evaluations, version: int | None = None) -> tuple[Meas
     """Return the measure at a version, by default the last one evaluated, and the evaluations in that measure.
 
     Unless it is the accuracy, these are a copy to read from. Validation images and rare classes keep their accuracies.
+    They have no scores if near copies forbid them.
     """
     if version is None:
         version = max((at for at in evaluations.facts if evaluations.reported(at, "accuracy")), default=0)
-    if (measure := measure_at(evaluations, version)) == "accuracy":
+    measure = measure_at(evaluations, version)
+    evaluations = stated(evaluations, version)
+    if measure == "accuracy":
         return measure, evaluations
     shown, facts = copy(evaluations), evaluations.facts
     shown.accuracies = {

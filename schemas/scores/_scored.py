@@ -9,7 +9,7 @@ from quorate.schemas.base import Frozen
 from quorate.schemas.objective import Objective
 from quorate.schemas.scores.class_scores import Cell, OptionalShare
 from quorate.schemas.scores.headline import Headline
-from quorate.schemas.scores.intervals import Estimate as Estimate  # noqa: PLC0414
+from quorate.schemas.scores.intervals import Estimate
 from quorate.schemas.scores.review import Review
 
 OptionalEstimate = Annotated[Estimate | None, Field(exclude_if=operator.not_)]

@@ -13,7 +13,6 @@ from pydantic import Field, NonNegativeInt, PositiveInt, model_validator
 from quorate.schemas.base import Frozen, Label
 from quorate.schemas.scores.histograms import Histogram
 from quorate.schemas.scores.intervals import Estimate, share_interval
-from quorate.schemas.scores.intervals import effective_size as _units  # noqa: F401
 
 ClassNumber = Annotated[int, Field(ge=0, lt=2**20)]
 Cell = tuple[ClassNumber, ClassNumber, PositiveInt]

@@ -31,6 +31,29 @@ def test_a_tiny_owner_counts_by_its_images_and_fully_in_the_mean_over_owners():
     assert found["accuracy"].mean == pytest.approx(0.3)
 
 
+def compared(images, alone, joint, **more):
+    pair = {"before": alone / images, "after": joint / images, "images": images, "cubes": images**-2}
+    pair["variance"] = abs(joint - alone) / images**2
+    baselines = {"zero_shot": 0.1, "alone": alone / images, "joint": joint / images, "variance": pair["variance"]}
+    return owner(images, joint, baselines=baselines, comparisons={"own_images": pair}, **more)
+
+
+def test_the_gain_of_joining_is_over_all_test_images_as_the_headline_is():
+    found = scores_at(reported(clinic=compared(196, 180, 160), north=compared(4, 0, 4)), 1)
+    overall = found["benefit"].overall
+    assert (overall.images, overall.alone, overall.joined) == pytest.approx((200, 0.9, found["headline"].value))
+    margin = 1.959964 * (20 + 4 + 2) ** 0.5 / 200  # McNemar's, with two more differences
+    assert (overall.gain.low, overall.gain.high) == pytest.approx((-0.08 - margin, -0.08 + margin))
+    assert found["benefit"].mean.gain > 0.4
+
+
+def test_figures_over_all_images_need_all_owners():
+    counted = compared(10, 5, 8, predictions={"cells": [(0, 0, 8), (1, 0, 2)]})
+    assert headline_at(reported(clinic=counted), 1).commonest == 0.8
+    found = scores_at(reported(clinic=counted, north=owner(50, 40)), 1)
+    assert (found["headline"].commonest, found["benefit"].overall) == (None, None)
+
+
 def test_the_images_of_a_patient_count_once_in_the_interval():
     headline = headline_at(reported(north=owner(90, 60, grouped_pairs=3 * 30 * 29 / 2)), 1)
     assert (headline.images, headline.units) == (90, pytest.approx(3))
@@ -48,6 +71,24 @@ def test_too_many_near_copies_leave_no_score_over_all_owners():
     assert "%" not in str(found["headline"])
 
 
+RECALLS = {"images": 100, "joint": [0.9] * 7, "variances": [0.001] * 7}
+
+
+@pytest.mark.parametrize("scores", [{}, {"auc": 0.9}, {"recalls": RECALLS}], ids=["accuracy", "AUC", "recall"])
+def test_too_many_near_copies_leave_no_score_of_any_measure_or_owner(scores):
+    def stated(near_copies):
+        found = scores_at(
+            reported(north=compared(100, 50, 90, copies_searched=100, near_copies=near_copies, **scores)), 1
+        )
+        return [
+            found["accuracy"].final["north"],
+            found["benefit"],
+            found["ranking"] or found["retrieval"] or found["overall"],
+        ]
+
+    assert all(stated(0)) and not any(stated(80))
+
+
 @pytest.mark.parametrize(("noise", "unstated"), [(2.0, None), (500.0, "noise")])
 def test_a_private_headline_comes_from_the_noisy_counts_unless_they_say_nothing(noise, unstated):
     headline = headline_at(reported(north={"noisy_counts": {"outcomes": (10.4, 9.6, 30, 50.2), "noise": noise}}), 1)
@@ -60,11 +101,11 @@ def test_a_recall_of_one_in_four_has_its_interval():
     assert (found.low, found.high) == pytest.approx(binomtest(1, 4).proportion_ci(method="wilson"))
 
 
-def best_of(*versions):
+def best_of(*versions, untrained=()):
     """versions: the metrics of each owner."""
     search = Validation()
     for version, owners in enumerate(versions):
-        search = validation.begin(search, Candidate(version=version, models={}))
+        search = validation.begin(search, Candidate(version=version, models={}, is_untrained=version in untrained))
         for metrics in owners:
             search = validation.add(search, version, "", metrics["validation"])
             search = validation.add_by_images(search, version, "", metrics)
@@ -86,6 +127,18 @@ def test_the_auc_or_the_recall_picks_the_best_version_where_there_is_one(measure
     metric = f"validation_{measure}"
     best = best_of([validated(50, 0.6, **{metric: 0.7})], [validated(50, 0.4, **{metric: 0.9})])
     assert (best.version, best.measure, best.value(best)) == (1, measure, 0.9)
+
+
+@pytest.mark.parametrize(
+    ("images", "scores", "best"),
+    [(10, (0.9, 0.6, 0.7), 2), (10, (0.7, 0.7), 1), (10, (1.0, 0.2), 0), (1000, (0.9, 0.6, 0.8), 0)],
+)
+def test_the_untrained_version_is_the_best_only_by_more_than_chance(images, scores, best):
+    assert best_of(*([validated(images, score)] for score in scores), untrained=[0]).version == best
+
+
+def test_the_model_that_a_run_starts_from_needs_no_such_lead():
+    assert best_of([validated(10, 0.8)], [validated(10, 0.7)]).version == 0
 
 
 def test_a_stored_best_version_is_compared_by_the_only_score_that_it_has():

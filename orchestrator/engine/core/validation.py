@@ -4,12 +4,14 @@ Pure functions of the record that each commit stores. Evaluations may end in any
 """
 
 from collections.abc import Callable, Collection, Mapping
+from math import sqrt
 
 from quorate.schemas.causes import Reason, Stop
 from quorate.schemas.experiment import Evaluate
 from quorate.schemas.run_records import Candidate, Validation
 from quorate.schemas.scores.class_scores import Predictions
 from quorate.schemas.scores.headline import VALIDATION_IMAGES, VALIDATION_SCORES
+from quorate.schemas.scores.intervals import Z
 
 
 def begin(validation: Validation, candidate: Candidate) -> Validation:
@@ -76,8 +78,23 @@ def judge(validation: Validation, awaited: Collection[int]) -> Validation:
 
 
 def _is_better(candidate: Candidate, best: Candidate) -> bool:
-    """Compared at the sites that have evaluated both, so that a hard site cannot help a version by its silence."""
-    return candidate.sites.keys().isdisjoint(best.sites) or candidate.value(best) > best.value(candidate)
+    """Compared at the sites that have evaluated both, so that a hard site cannot help a version by its silence.
+
+    An untrained version beats a trained one only by more than chance. On a few images it often leads by luck.
+    """
+    if candidate.sites.keys().isdisjoint(best.sites):
+        return True
+    new, old = candidate.value(best), best.value(candidate)
+    images = min(candidate.images, best.images)
+    if candidate.is_untrained == best.is_untrained:
+        return new > old
+    return _is_clearly_above(new, old, images) if candidate.is_untrained else not _is_clearly_above(old, new, images)
+
+
+def _is_clearly_above(one: float, other: float, images: int) -> bool:
+    """By the 95 % interval of Agresti and Caffo (2000) for the difference of two shares."""
+    first, second = ((images * score + 1) / (images + 2) for score in (one, other))
+    return first - second > Z * sqrt((first * (1 - first) + second * (1 - second)) / (images + 2))
 
 
 def why_stop(validation: Validation, spec: Evaluate) -> Reason | None:

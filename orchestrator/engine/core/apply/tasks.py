@@ -75,7 +75,10 @@ def _forget_wish_to_encode(state: RunState, site: str | None) -> None:
 def _nominate(state: RunState) -> None:
     """Keep the current version until its evaluation shows whether it is the best."""
     models = state.model_blobs[state.version]
-    candidate = Candidate(version=state.version, models=models, assignment=dict(state.commit.assignment))
+    has_learned = state.rules.experiment.start_from or state.version - state.first_version > state.rules.opening_rounds
+    candidate = Candidate(
+        version=state.version, models=models, assignment=dict(state.commit.assignment), is_untrained=not has_learned
+    )
     state.validation = validation.begin(state.validation, candidate)
 
 
