@@ -42,6 +42,9 @@ from quorate.schemas.splits import EarlierRun, SplitRecord
 START_S, WEEK_S = 600.0, 604_800.0
 HUB_NAME = r"\w[\w.-]*/[a-zA-Z][\w.-]*(@\S+)?"
 """OWNER/MODEL or OWNER/MODEL@REVISION, but not OpenAI's spelling `ViT-B/32`."""
+IMAGE_MODEL = "image_model"
+PUBLISHED_BACKBONES = ("open_clip", IMAGE_MODEL)
+"""The plugins that load weights from the hub or from the user's files."""
 AUTO = "auto"
 """The name of the backbone until the loader has chosen one."""
 
@@ -106,7 +109,7 @@ class Model(Frozen):
 
     fit: how an image becomes a square: `crop` keeps its middle, `pad` adds black borders, and `squash` distorts it.
     With null the backbone decides: SigLIP squashes, and most others crop.
-    backbone: the frozen CLIP: a plugin, or the name of a model on the Hugging Face hub. `auto` is that of
+    backbone: the frozen model: a plugin, or the name of a model on the Hugging Face hub. `auto` is that of
     `start_from`, or else the one that `init` would choose: `small` for icons, and SigLIP for all other images.
     inner_blocks: also encode statistics of three intermediate layers of the image tower, which keep the texture that
     the embedding has lost. `logistic` and FedCLIP's preset `narrow` use them, and so does `standardise`.

@@ -29,6 +29,7 @@ class MethodProfile:
     is_one_shot: one update of each owner is enough.
     model_params: the parameters that give its tensors their meaning. `start_from` takes them over.
     training_only: how the names of its tensors begin that no prediction needs, besides `solver.`. No result has them.
+    needs_text: its model compares images with texts, so it is refused on a backbone without a text tower.
     has_personal_models: its scores are those of each owner's own model.
     trains_shared: false if only those models learn. This sets the trait of that name.
     private_form: the method that takes its place with privacy per image or group. This sets `Method.per_unit`.
@@ -63,6 +64,7 @@ class MethodProfile:
     training_only: tuple[str, ...] = ()
     variants_param: str = ""  # the parameter that says how many variants it keeps
     tunes_tower: bool = False  # its only model is a changed image tower under a fixed head
+    needs_text: bool = False
     asks_black_box: bool = False
     has_personal_models: bool = False
     trains_shared: bool = True

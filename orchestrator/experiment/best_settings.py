@@ -11,6 +11,7 @@ from typing import Any
 from quorate.models._recommended import SIGLIP
 from quorate.orchestrator.experiment.fold_rules import too_large_for_folds
 from quorate.schemas.base import Choice
+from quorate.schemas.experiment import PUBLISHED_BACKBONES
 from quorate.schemas.method_profile import MethodProfile, profile_of
 from quorate.schemas.presets import NARROW_PARAMS, has_narrow_preset
 from quorate.schemas.rounds import FLOOR, counts_for
@@ -71,7 +72,12 @@ class Setup:
 
     @property
     def is_published(self) -> bool:
-        """Whether the backbone is a published CLIP, and neither bundled nor a plugin from outside."""
+        """Whether the backbone is a published model, and neither bundled nor a plugin from outside."""
+        return self.backbone.name in PUBLISHED_BACKBONES
+
+    @property
+    def is_published_clip(self) -> bool:
+        """Whether it also has zero-shot, and may have inner blocks."""
         return self.backbone.name == "open_clip"
 
 
@@ -84,8 +90,8 @@ def best_settings(setup: Setup) -> dict[str, Any]:
     if profile.has_narrow_gate:
         settings |= _narrow_gate(setup)
     if profile.tunes_tower or profile.sums_validation_images:
-        settings["model.inner_blocks"] = setup.is_published
-    if profile.zero_shot_share and setup.is_published and setup.objective == "single_label":
+        settings["model.inner_blocks"] = setup.is_published_clip
+    if profile.zero_shot_share and setup.is_published_clip and setup.objective == "single_label":
         settings["model.zero_shot_for_visitors"] = profile.zero_shot_share
     return settings
 
@@ -133,7 +139,7 @@ def private_counts(counts: dict[str, int], *, shares_noise: bool) -> dict[str, i
 
 def _backbone(setup: Setup) -> dict[str, Any]:
     """Only SigLIP's accuracy in int8 is known."""
-    if not setup.is_published:
+    if not setup.is_published_clip:
         return {}
     is_siglip = str(setup.backbone.params.get("repo")).partition("@")[0] == SIGLIP
     return {
@@ -153,8 +159,8 @@ def _rounds(setup: Setup) -> dict[str, Any]:
 
 
 def _validation(setup: Setup) -> dict[str, Any]:
-    settings: dict[str, Any] = {"use_all_labels": _folds(setup.size, has_inner_blocks=setup.is_published)}
-    if setup.is_published:
+    settings: dict[str, Any] = {"use_all_labels": _folds(setup.size, has_inner_blocks=setup.is_published_clip)}
+    if setup.is_published_clip:
         settings["model.inner_blocks"] = True
     if setup.objective == "single_label":
         settings["evaluate.personal"] = True
@@ -164,12 +170,12 @@ def _validation(setup: Setup) -> dict[str, Any]:
 
 
 def _narrow_gate(setup: Setup) -> dict[str, Any]:
-    suits_narrow = setup.is_published and setup.objective == "single_label"
+    suits_narrow = setup.is_published_clip and setup.objective == "single_label"
     if not (suits_narrow or has_narrow_preset(setup.method.params)):
         return {}
     return {
         "method.params.preset": "narrow",
-        "model.inner_blocks": setup.is_published,
+        "model.inner_blocks": setup.is_published_clip,
         "use_all_labels": _folds(Size(images=setup.size.images)),  # the folds of a gate do not grow with the classes
     }
 

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 
+from quorate.data.class_names import PUBLISHED
+from quorate.learning.class_texts import NO_TEXT
 from quorate.learning.setting import ImageTower, TextTower
 from quorate.orchestrator.experiment.following import against_all_labels
 from quorate.orchestrator.experiment.opening_rules import against_opening
@@ -25,8 +27,26 @@ def incompatibility(plan: Plan) -> str | None:
 
 
 def _between_plugins(plan: Plan) -> Iterator[str]:
+    if not plan.backbone.has_text and (need := _need_of_text(plan)):
+        yield f"{need[0]}, but {NO_TEXT}; {need[1]}, or use a CLIP such as {PUBLISHED}"
+        return  # the other rules would advise methods that need text too
     for rules in (_objective, _updates, _aggregation, _selection, _images, _simulation):
         yield from rules(plan)
+
+
+def _need_of_text(plan: Plan) -> tuple[str, str] | None:
+    """What needs a text tower, and how to do without."""
+    e, name = plan.experiment, plan.experiment.method.name
+    if e.objective == "captions":
+        return "a run on captions compares images with texts", "train on classes"
+    if e.method_profile.needs_text:
+        return f"method {name} compares images with the class texts", "use method logistic"
+    if plan.method.unwrapped.adapter_needs_text:
+        cure = "set its adapter to linear, use method logistic"
+        return f"the adapter of method {name} compares images with the class texts", cure
+    if e.model.zero_shot_for_visitors:
+        return "model.zero_shot_for_visitors mixes zero-shot into a model", "leave it out"
+    return None
 
 
 def _objective(plan: Plan) -> Iterator[str]:

@@ -33,6 +33,7 @@ STEPS: tuple[Callable[[Draft], Iterable[Outcome]], ...] = (
     # Read what is written.
     spelling.find_contradictions,
     presets.match_method,
+    backbone_choice.find_image_model,
     spelling.parse_params,
     spelling.name_owners,
     spelling.find_earlier_model,

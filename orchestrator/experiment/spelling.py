@@ -10,6 +10,7 @@ from typing import Any
 from quorate.data.splitting.owners import owners_of, read_images
 from quorate.infra import plugins, settings
 from quorate.learning.class_texts import REAL_CLIP
+from quorate.models._image_model_names import image_model_params
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.adjustments import Adjustment
 from quorate.orchestrator.experiment.draft import LEAVE_OUT, Conflict, Draft, Respelling, leaves
@@ -17,7 +18,7 @@ from quorate.orchestrator.experiment.plan import dataset_of
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError, PluginError
-from quorate.schemas.experiment import AUTO, Experiment, Model, with_values
+from quorate.schemas.experiment import AUTO, IMAGE_MODEL, Experiment, Model, with_values
 from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.input_parsing import Location
 from quorate.schemas.validation_errors import shorten
@@ -88,7 +89,8 @@ def _refuse_place_as_name(backbone: Choice, folder: Path) -> None:
         plugins.plugin_class(FAMILIES["backbone"], backbone.name)
     except PluginError:
         download = f"run `hf download {place} --local-dir DIR`, and " if backbone.name.startswith("hf-hub:") else ""
-        hint = f"{download}write backbone: {{name: open_clip, params: {{weights: {'DIR' if download else place}}}}}"
+        name = IMAGE_MODEL if any(image_model_params(str(start / place)) for start in (folder, Path())) else "open_clip"
+        hint = f"{download}write backbone: {{name: {name}, params: {{weights: {'DIR' if download else place}}}}}"
         raise PluginError(f"model.backbone: {shorten(backbone.name)!r} is not a backbone's name", hint=hint) from None
 
 

@@ -16,7 +16,7 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.presets import is_narrow, lacking
 from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy, gains_by_restart
-from quorate.schemas.experiment import Experiment, with_unset
+from quorate.schemas.experiment import IMAGE_MODEL, Experiment, with_unset
 
 _PLAIN = Experiment.model_validate({"name": "x", "sites": ["x"], "method": {"name": "x"}, "secure_aggregation": True})
 
@@ -88,6 +88,8 @@ def _inner_blocks(draft: Draft) -> Iterator[_Unused]:
     is_checked_here = e.model.backbone.name == "open_clip"  # or else a worker warns
     if not draft.method.traits.inner_blocks:
         yield _Unused(key, *lacking(e, "reads only the embedding"))
+    elif e.model.backbone.name == IMAGE_MODEL:
+        yield _Unused(key, f"the backbone {IMAGE_MODEL} gives only an embedding")
     elif is_checked_here and plugins.load(FAMILIES["backbone"], e.model.backbone).lacks_inner_blocks():
         yield _Unused(key, "the backbone is not a vision transformer with known blocks")
 

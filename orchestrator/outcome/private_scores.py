@@ -33,7 +33,10 @@ def figure(share: NoisyShare) -> str:
 def sentences(report: Report) -> Iterator[str]:
     """Yield the doubts about a private model."""
     if scores := report.noisy_scores:
-        yield _against_zero_shot(scores)
+        if scores.gain is not None:
+            yield _against_zero_shot(scores, scores.gain)
+        elif not scores.has_learned:
+            yield f"the model does not clearly beat guessing: {ASK_SITES}"
         yield from _classes(scores)
         if silent := sorted(report.accuracy.final.keys() - set(scores.sites)):
             yield f"these scores lack the test images of {listed(silent, MOST_NAMED)}"
@@ -46,17 +49,17 @@ def sentences(report: Report) -> Iterator[str]:
 def is_doubtful(report: Report) -> bool:
     """Whether the sites of a private run have not shown that its model is of use."""
     if scores := report.noisy_scores:
-        return bool(scores.lost) or scores.gain <= scores.margin or not scores.accuracy.is_telling
+        return bool(scores.lost) or not scores.has_learned
     return bool(report.privacy and report.privacy.unit != "client" and report.accuracy.mean is None)
 
 
-def _against_zero_shot(scores: NoisyScores) -> str:
-    gain = f"({100 * scores.gain:+z.0f} ± {100 * scores.margin:.0f} points)"
+def _against_zero_shot(scores: NoisyScores, difference: float) -> str:
+    gain = f"({100 * difference:+z.0f} ± {100 * scores.margin:.0f} points)"
     if scores.margin >= 1 or not scores.accuracy.is_telling:
         return f"the model does not clearly beat zero-shot (the noise hides the difference): {ASK_SITES}"
-    if scores.gain > scores.margin:
+    if difference > scores.margin:
         return Detail(f"the model beats zero-shot {gain}")
-    verdict = "is worse than" if scores.gain < -scores.margin else "does not clearly beat"
+    verdict = "is worse than" if difference < -scores.margin else "does not clearly beat"
     return f"the model {verdict} zero-shot {gain}: {ASK_SITES}"
 
 

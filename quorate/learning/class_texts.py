@@ -32,6 +32,8 @@ NEAR = 0.98
 SHORT = 44
 """Characters that fit into every text tower: the bundled one reads 22 tokens, and few tokens have only one letter."""
 
+NO_TEXT = "the backbone has no text tower"
+
 REAL_CLIP = Wording(f"model: {{backbone: {PUBLISHED}}}", datasets=Flag("backbone", PUBLISHED))
 """The line of an experiment that selects a CLIP trained on photographs."""
 
@@ -46,9 +48,17 @@ class ClassCheck:
 
 def check_classes(setting: Setting, method: Method, backbone: Backbone) -> ClassCheck:
     """Whether the method can learn to tell the classes apart, and which of its parameters have no effect."""
-    found = _check_texts(setting, method, backbone)
+    found = (_check_texts if setting.has_text else _check_without_texts)(setting, method, backbone)
     of_params = under("method.params", own_warnings(method, "model_warnings", setting))
     return replace(found, warnings=(*of_params, *found.warnings))
+
+
+def _check_without_texts(setting: Setting, method: Method, backbone: Backbone) -> ClassCheck:
+    """Catch a method from outside that needs texts, although its profile does not say so."""
+    if len(setting.texts) < 2 or _can_learn(setting, method, backbone, 0, 1):
+        return ClassCheck(None, ())
+    error = f"method {setting.experiment.method.name} tells classes apart only by their texts, but {NO_TEXT}"
+    return ClassCheck(ConfigError(error, hint="use method logistic, or a CLIP"), ())
 
 
 def _check_texts(setting: Setting, method: Method, backbone: Backbone) -> ClassCheck:

@@ -360,6 +360,11 @@ class Method(Plugin, ABC):
         return bool(getattr(getattr(self, "adapter", None), "learns_words", False))
 
     @property
+    def adapter_needs_text(self) -> bool:
+        """Whether its `adapter`, if it has one, compares images with the class texts."""
+        return bool(getattr(getattr(self, "adapter", None), "needs_text", False))
+
+    @property
     def unwrapped(self) -> "Method":
         """The method of the experiment, without the opening round of `model.standardise`."""
         return self

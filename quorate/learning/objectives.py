@@ -34,10 +34,12 @@ PAIRS = 2**24
 def names_and_texts(
     experiment: Experiment, classes: Sequence[str], features: Features
 ) -> tuple[tuple[str, ...], torch.Tensor]:
-    """The names of a model's logits, and the unit rows that it compares an image with."""
+    """The names of a model's logits, and the unit rows that it compares an image with; zeros without a text tower."""
     if experiment.objective == "captions":
         return (), torch.eye(features.backbone.dim)
     names = (*classes, NEUTRAL) if experiment.objective == "multi_label" else tuple(classes)
+    if not features.backbone.has_text:
+        return names, torch.zeros(len(names), features.backbone.dim)
     return names, features.texts(names, experiment.model.prompts)
 
 

@@ -64,6 +64,7 @@ class Setting:
     penalty_unit: the unit of a method's penalty, unless its parameters name one (see `learning.penalties`).
     is_standardised: the features are those of `model.standardise`, and `dim` and `texts` have their length.
     has_aimed_gates: the model began in a run with noisy steps, so its gates need shorter steps (see `adapters.gate`).
+    has_text: the backbone has a text tower. Without one there is no zero-shot, and `texts` are zeros.
     """
 
     experiment: experiment.Experiment
@@ -82,6 +83,7 @@ class Setting:
     penalty_unit: Unit = "weights"
     is_standardised: bool = False
     has_aimed_gates: bool = False
+    has_text: bool = True
 
     @property
     def constants_once(self) -> bool:
@@ -134,6 +136,7 @@ def agree(
         features=features,
         backbones=backbones or partial(_features, features.cache.folder),
         statistics=inner_blocks(features.backbone).statistics if agreed.experiment.model.inner_blocks else (),
+        has_text=features.backbone.has_text,
         _flags=agreed.flags,
         left_out_labels=agreed.left_out_labels,
         penalty_unit=agreed.penalty_unit or "weights",

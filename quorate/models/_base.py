@@ -9,10 +9,11 @@ import torch
 from PIL import Image
 
 from quorate.pixels.image_transform import ImageTransform
+from quorate.schemas.errors import ConfigError
 
 
 class Backbone(Protocol):
-    """A frozen CLIP. The bits of a row do not depend on the rows beside it."""
+    """A frozen CLIP, or a model of images alone. The bits of a row do not depend on the rows beside it."""
 
     @property
     @abstractmethod
@@ -37,9 +38,14 @@ class Backbone(Protocol):
     def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
         """float32 (B, 3, H, W) -> float32 (B, D), CPU, raw."""
 
-    @abstractmethod
     def encode_texts(self, texts: Sequence[str]) -> torch.Tensor:
-        """N texts -> float32 (N, D), CPU, raw."""
+        """N texts -> float32 (N, D), CPU, raw. Leave it out if there is no text tower."""
+        raise ConfigError("the backbone has no text tower, so it cannot compare images with texts", hint="use a CLIP")
+
+    @property
+    def has_text(self) -> bool:
+        """Whether it has `encode_texts`. Without it there is no zero-shot, and methods that need text are refused."""
+        return getattr(self.encode_texts, "__func__", None) is not Backbone.encode_texts
 
     @property
     def image_variant(self) -> str:

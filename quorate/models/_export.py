@@ -11,13 +11,14 @@ import torch
 
 from quorate.compute.tensors import Tensors, pack
 from quorate.infra.disk.file_status import exists
-from quorate.models import _block_statistics
+from quorate.models import _block_statistics, _image_towers, _towers
 from quorate.models._build import Checkpoint, build, library
 from quorate.models._clip import Clip
 from quorate.models._folder import CONFIG, WEIGHTS
 from quorate.models._model_files import TOKENIZER
 from quorate.models._text_config import text_config
-from quorate.models._towers import TEXT_CONFIG, siglip_sizes
+from quorate.models._towers import TEXT_CONFIG, is_resized, siglip_sizes
+from quorate.models.image_model import ImageModel
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 
@@ -29,7 +30,7 @@ for layer in clip.visual.modules():  # open_clip ignores the config's activation
 
 
 class ImageEncoder(torch.nn.Module):
-    """A copy of a CLIP in float32 on the CPU: preprocessed images (B, 3, H, W) -> raw features (B, D).
+    """A copy of a backbone in float32 on the CPU: preprocessed images (B, 3, H, W) -> raw features (B, D).
 
     blocks: the inner blocks whose statistics follow the embedding.
     """
@@ -37,7 +38,11 @@ class ImageEncoder(torch.nn.Module):
     def __init__(self, backbone: Any, blocks: Sequence[int] = ()) -> None:
         super().__init__()
         self.blocks = blocks
-        self.clip: Any = build(replace(backbone.checkpoint, precision="fp32"), torch.device("cpu"))
+        self.clip: Any
+        if isinstance(backbone, ImageModel):
+            self.clip = backbone.new_tower()
+        else:
+            self.clip = build(replace(backbone.checkpoint, precision="fp32"), torch.device("cpu"))
 
     def forward(self, images: torch.Tensor) -> torch.Tensor:
         """As the backbone's `encode_images`."""
@@ -45,23 +50,34 @@ class ImageEncoder(torch.nn.Module):
 
 
 def preprocessing(backbone: Any) -> dict[str, Any]:
-    """How a CLIP resizes and normalises images, as arguments of open_clip's PreprocessCfg."""
-    return dict(backbone.checkpoint.preprocess)
+    """How a backbone resizes and normalises images, as arguments of open_clip's PreprocessCfg."""
+    return dict((backbone.found if isinstance(backbone, ImageModel) else backbone.checkpoint).preprocess)
 
 
 def needs_tanh(backbone: Any) -> bool:
     """Whether a program must correct the activation of the image tower that open_clip builds."""
-    return bool(backbone.checkpoint.needs_tanh)
+    return isinstance(backbone, Clip) and backbone.checkpoint.needs_tanh
 
 
 def needs_transformers(backbone: Any) -> bool:
-    """Whether open_clip builds the text tower with the library transformers."""
+    """Whether the library transformers builds a tower."""
+    if isinstance(backbone, ImageModel):
+        return not _image_towers.is_of_timm(backbone.found.config)
     return bool(backbone.checkpoint.architecture["text_cfg"].get("hf_model_name"))
 
 
 def needs_towers(backbone: Any) -> bool:
-    """Whether a program needs a copy of `_towers` to load the folder that `write` makes."""
-    return needs_transformers(backbone) or bool(siglip_sizes(backbone.checkpoint.architecture["vision_cfg"]))
+    """Whether a program needs `towers_source` to load the folder that `write` makes."""
+    if isinstance(backbone, ImageModel):
+        return True
+    vision = backbone.checkpoint.architecture["vision_cfg"]
+    return needs_transformers(backbone) or is_resized(vision) or bool(siglip_sizes(vision))
+
+
+def towers_source(backbone: Any) -> str:
+    """The text of towers.py in an export."""
+    module = _image_towers if isinstance(backbone, ImageModel) else _towers
+    return Path(str(module.__file__)).read_text(encoding="utf-8").replace("from quorate.pixels.", "from .decoding.")
 
 
 def has_local_tokenizer(backbone: Any) -> bool:
@@ -72,7 +88,7 @@ def has_local_tokenizer(backbone: Any) -> bool:
 def tag(backbone: Choice) -> tuple[str, str] | None:
     """Model and tag under which open_clip itself downloads this backbone, or None if it is only in files."""
     model, published = backbone.params.get("model"), backbone.params.get("pretrained")
-    elsewhere = backbone.name != "open_clip" or bool(backbone.params.get("weights"))
+    elsewhere = backbone.name != "open_clip" or bool(backbone.params.get("weights") or backbone.params.get("size"))
     return None if elsewhere or not model or not published else (str(model), str(published))
 
 
@@ -82,6 +98,9 @@ def write(backbone: Any, folder: Path, tower: Tensors | None = None, tokenizer: 
     tower: other weights for the image tower. tokenizer: a repository of the hub that has the same one.
     Raises ConfigError for a backbone that is not open_clip's; OSError.
     """
+    if isinstance(backbone, ImageModel):
+        backbone.save(folder)
+        return
     if not isinstance(backbone, Clip):
         raise ConfigError(f"{type(backbone).__name__} is not a CLIP of open_clip, which therefore cannot load it")
     found = backbone.checkpoint

@@ -24,8 +24,17 @@ WEIGHTS = ("model.safetensors", "pytorch_model.bin")
 TOKENIZER = ("vocab.json", "tokenizer.json", "tokenizer_config.json", *VOCABULARIES)
 PROCESSOR = "*processor_config.json"
 
+IMAGE_KEYS = {"image_size", "img_size", "num_channels", "patch_size", "pretrained_cfg", "num_features"}
+"""The config of an image model of transformers or timm has one of these."""
+
 MAX_TOKENIZER_SIZE = 256 * 2**20
 """Bytes of one file of a tokenizer. The largest known one is Gemma's with 34 MB."""
+
+
+def is_image_model(config: dict[str, Any]) -> bool:
+    """Whether this is the config of a model that takes images and no texts."""
+    has_texts = config.get("model_type") in ("clip", "siglip") or any("text" in k or "vocab" in k for k in config)
+    return bool(config.keys() & IMAGE_KEYS) and not has_texts
 
 
 def cached_folder(name: str, revision: str | None) -> Path | None:
@@ -66,7 +75,10 @@ def _is_whole(snapshot: Path) -> bool:
     """Whether a cached model has its small files too. Another program may have fetched only the weights."""
     if exists(snapshot.parents[1] / "trees" / f"{snapshot.name}.json"):
         return True  # the hub's library has compared the folder with this list of the model's files
-    needs_vocabulary = read_json(snapshot / CONFIG).get("model_type") == "siglip"
+    config = read_json(snapshot / CONFIG)
+    if "pretrained_cfg" in config:  # timm has no other files
+        return True
+    needs_vocabulary = config.get("model_type") == "siglip"
     return any(snapshot.glob(PROCESSOR)) and not (needs_vocabulary and find_vocabulary(snapshot) is None)
 
 

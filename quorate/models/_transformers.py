@@ -4,6 +4,7 @@ transformers leaves defaults out of its files, so those below must be its own. W
 differently is refused. Only a centre crop may differ, by one pixel.
 """
 
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Literal
 
@@ -23,6 +24,7 @@ from quorate.models._model_files import (
     cached_folder,
     file_patterns,
     find_vocabulary,
+    is_image_model,
     read_json,
 )
 from quorate.models._weights import FOR_OPEN_CLIP, no_text_tower
@@ -31,8 +33,8 @@ from quorate.schemas.errors import ConfigError, WeightsUnavailable
 ANSWER_S = 30.0
 """How long the hub may take to answer at all."""
 
-IMAGE_KEYS = {"image_size", "img_size", "num_channels", "patch_size", "pretrained_cfg", "num_features"}
-"""The config of an image model of transformers or timm has one of these."""
+Check = Callable[[dict[str, Any], Path], object]
+"""Raises ConfigError for the config of a model that cannot be used."""
 
 
 class _Tower(BaseModel):
@@ -96,9 +98,10 @@ class _HiddenBar(tqdm):  # type: ignore[misc]
         super().__init__(*args, **options | {"disable": True})
 
 
-def download(repo: str) -> Path:
+def download(repo: str, check: Check | None = None) -> Path:
     """The folder of `NAME` or `NAME@REVISION` in the hub's cache, with one file of weights. Raises the hub's errors.
 
+    check: by default, the model must be a CLIP.
     The hub is not asked about a model that is cached: a site may have no internet, and the weights must not change.
     """
     from huggingface_hub import HfApi, constants, snapshot_download  # noqa: PLC0415
@@ -116,7 +119,7 @@ def download(repo: str) -> Path:
         hint = f"run `hf download {name} --local-dir DIR`, and use {{name: open_clip, params: {{weights: DIR}}}}"
         cause = f"{name} is in the format of open_clip, which Quorate reads only from a folder"
         raise WeightsUnavailable(cause, hint=hint, public=f"{cause} ({hint})")
-    _kind(config, Path(name))  # before gigabytes are downloaded
+    (check or kind_of_clip)(config, Path(name))  # before gigabytes are downloaded
     for weights in WEIGHTS:
         bar = _HiddenBar if exists(folder / weights) else None
         snapshot_download(name, revision=folder.name, allow_patterns=file_patterns(weights), tqdm_class=bar)
@@ -127,26 +130,25 @@ def download(repo: str) -> Path:
 
 def files_in(folder: Path) -> list[Path]:
     """The files of a model that Quorate reads. Raises ConfigError."""
-    return sorted({file for pattern in file_patterns(_weights(folder).name) for file in folder.glob(pattern)})
+    return sorted({file for pattern in file_patterns(weights_in(folder).name) for file in folder.glob(pattern)})
 
 
 def find(folder: Path) -> Checkpoint:
     """The checkpoint in a folder that `save_pretrained` wrote. Raises ConfigError."""
     config = read_json(folder / CONFIG)
-    if _kind(config, folder) == "siglip":
+    if kind_of_clip(config, folder) == "siglip":
         return _find_siglip(folder, _parse(_siglip.Config, config, folder))
     return _find_clip(folder, _parse(_Config, config, folder))
 
 
-def _kind(config: dict[str, Any], folder: Path) -> str:
+def kind_of_clip(config: dict[str, Any], folder: Path) -> str:
     """`clip` or `siglip`, which is also the type of SigLIP 2 at a fixed resolution. Raises ConfigError."""
     if config.get("model_type") == "siglip2":
         raise ConfigError(
             f"weights {folder}: NaFlex models, which take images of any shape, are not supported",
             hint="use a SigLIP 2 with a fixed resolution, such as google/siglip2-base-patch16-224",
         )
-    has_texts = config.get("model_type") in ("clip", "siglip") or any("text" in k or "vocab" in k for k in config)
-    if config.keys() & IMAGE_KEYS and not has_texts:
+    if is_image_model(config):
         raise no_text_tower(folder)
     return _parse(_Kind, config, folder).model_type
 
@@ -164,7 +166,7 @@ def _find_siglip(folder: Path, config: _siglip.Config) -> Checkpoint:
     preprocess = _preprocess(folder, config.vision_config.image_size, config.processor())
     return Checkpoint(
         str(folder / CONFIG),
-        _weights(folder),
+        weights_in(folder),
         architecture,
         preprocess,
         of_transformers=True,
@@ -187,10 +189,11 @@ def _find_clip(folder: Path, config: _Config) -> Checkpoint:
         "text_cfg": {**text.sizes(), **tokens, "heads": text.num_attention_heads},
     }
     preprocess = _preprocess(folder, vision.image_size, {})
-    return Checkpoint(str(folder / CONFIG), _weights(folder), architecture, preprocess, of_transformers=True)
+    return Checkpoint(str(folder / CONFIG), weights_in(folder), architecture, preprocess, of_transformers=True)
 
 
-def _weights(folder: Path) -> Path:
+def weights_in(folder: Path) -> Path:
+    """The file of a model's weights. Raises ConfigError."""
     weights = next((folder / name for name in WEIGHTS if exists(folder / name)), None)
     if weights is None:
         hint = "save them as one file: model.save_pretrained(FOLDER, max_shard_size='16GB')"
@@ -198,12 +201,17 @@ def _weights(folder: Path) -> Path:
     return weights
 
 
+def processor_in(folder: Path) -> dict[str, Any]:
+    """The config of a model's image processor; empty if it has none. Raises ConfigError."""
+    found = read_json(folder / "processor_config.json").get("image_processor")
+    if found and not isinstance(found, dict):
+        raise _unsupported(folder, "its image_processor is no dictionary")
+    return found or read_json(folder / "preprocessor_config.json")
+
+
 def _preprocess(folder: Path, side: int, defaults: dict[str, Any]) -> dict[str, Any]:
     """Arguments of open_clip's PreprocessCfg; none, and so OpenAI's, without a processor and without defaults."""
-    found = read_json(folder / "processor_config.json").get("image_processor")
-    found = found or read_json(folder / "preprocessor_config.json")
-    if isinstance(found, dict):
-        found = defaults | found
+    found = defaults | processor_in(folder)
     if not found:
         return {}
     processor, square = _parse(_Processor, found, folder), {"height": side, "width": side}

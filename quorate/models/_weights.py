@@ -5,7 +5,8 @@ The numbers stay on disk until they are used. Code in a file is never run.
 
 import re
 import zipfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -38,6 +39,12 @@ OF_TRANSFORMERS = ("text_model.", "vision_model.")
 FOR_TRANSFORMERS = "made for Hugging Face's transformers, and useless without their config.json"
 FOR_OPEN_CLIP = "take the open_clip_* files of the same model, or its tag: model.backbone.params.pretrained"
 
+STATE_KEYS = ("state_dict", "model_state_dict", "model")
+"""Where training scripts keep the tensors in a checkpoint."""
+
+WRAPPERS = r"^(module\.|_orig_mod\.)+"
+"""What DataParallel and torch.compile put before the names."""
+
 ARRAYS = (".npz", ".npy")
 """Endings of big_vision's files, which open_clip reads itself."""
 
@@ -52,10 +59,21 @@ TEXTS = (
 def no_text_tower(weights: Path) -> ConfigError:
     """The error for a model that encodes only images."""
     return WeightsUnavailable(
-        f"weights {weights}: this model has no text tower, which Quorate needs to encode the names of the classes",
-        hint="use a CLIP or SigLIP with both towers, such as google/siglip-base-patch16-224",
-        public="the backbone has no text tower (use a CLIP or SigLIP with both towers)",
+        f"weights {weights}: this model has no text tower, so it is no CLIP",
+        hint="set model.backbone.name: image_model, with `repo` or `weights` in its params",
+        public="the backbone has no text tower (set model.backbone.name: image_model)",
     )
+
+
+@contextmanager
+def as_unavailable() -> Iterator[None]:
+    """Raise WeightsUnavailable in place of a plain ConfigError, so that callers may try other weights."""
+    try:
+        yield
+    except ConfigError as e:
+        if type(e) is not ConfigError:  # callers tell its kinds apart
+            raise
+        raise WeightsUnavailable(e.message, hint=e.hint) from e
 
 
 def inspect(weights: Path) -> None:
@@ -82,12 +100,26 @@ def read(weights: Path, *, of_transformers: bool = False) -> Tensors:
     A dictionary around the state dict is removed, and so are prefixes such as `module.` or `_orig_mod.`.
     of_transformers: the file has the names of transformers, and its config is known.
     """
+    if of_transformers:
+        return _read(weights, lambda found: for_open_clip(dict(_tensors(found))))
+    return _read(weights, lambda found: _only_clip(weights, found))
+
+
+def read_any(weights: Path) -> Tensors:
+    """The tensors of any model, without a dictionary around them or a prefix of their names. Raises ConfigError."""
+    return _read(weights, _unwrapped)
+
+
+def _unwrapped(found: Any) -> Tensors:
+    inner = next((found[key] for key in STATE_KEYS if isinstance(found.get(key), Mapping)), found)
+    return {re.sub(WRAPPERS, "", name): tensor for name, tensor in _tensors(inner)}
+
+
+def _read(weights: Path, select: Callable[[Any], Tensors]) -> Tensors:
     try:
         if _is_safetensors(weights):
-            found = load_file(weights)
-        else:
-            found = torch.load(weights, "cpu", weights_only=True, mmap=zipfile.is_zipfile(weights))
-        return for_open_clip(dict(_tensors(found))) if of_transformers else _only_clip(weights, found)
+            return select(load_file(weights))
+        return select(torch.load(weights, "cpu", weights_only=True, mmap=zipfile.is_zipfile(weights)))
     except ConfigError:
         raise
     except Exception as e:  # pickle, zip and torch raise all kinds of errors

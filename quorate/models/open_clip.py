@@ -3,43 +3,31 @@
 This module finds the weights and checks their activation; `_clip` uses them.
 """
 
-import logging
 import operator
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from textwrap import shorten
 from typing import Any, Literal, Self, cast
 
-import structlog
 from pydantic import Field, model_validator
 
 from quorate.infra import settings
 from quorate.infra.disk.file_status import exists, is_dir
-from quorate.models import _folder, _local_copies, _model_files, _transformers
+from quorate.models import _downloads, _folder, _local_copies, _model_files, _transformers
 from quorate.models._build import Checkpoint, Precision, library
 from quorate.models._bundled import MEAN, STD
 from quorate.models._clip import Clip
 from quorate.models._fit import FitParameter, with_fit
 from quorate.models._input_size import with_size
-from quorate.models._model_files import cached_file, one_line
+from quorate.models._model_files import cached_file
 from quorate.models._open_clip_names import architecture_of, published_config, refuse_without_transformers, twin
 from quorate.models._siglip import CPU_BATCH
 from quorate.models._tower_shape import depth_and_width, needs_inspection
 from quorate.models._weights import HINT
-from quorate.schemas.advice import Command, advise
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError, WeightsUnavailable
 
 LOCAL = "local-dir:"
-
-DOWNLOAD_HINT = advise(
-    "check the connection, bring a copy that `{}` has made, or use a local file or folder: "
-    "model.backbone.params.weights",
-    Command("weights"),
-)
-GATED_HINT = "accept the model's terms on its page of the hub, and sign in with `hf auth login`"
 
 PREPROCESS = {
     "mode": "RGB", "mean": MEAN, "std": STD, "interpolation": "bicubic", "resize_mode": "shortest", "fill_color": 0,
@@ -51,8 +39,6 @@ FULL_SIZE = 224
 
 BY_MACHINE = ("auto", "int8")
 """The precisions with weights in fp32, with which each machine chooses how it encodes images."""
-
-log = structlog.get_logger()
 
 
 class OpenClip(Clip):
@@ -168,7 +154,7 @@ class OpenClip(Clip):
         model, where = self.params.model or "", self.params.weights
         if self.params.repo and where is None:  # other programs may have put open_clip's files into the same folder
             copy = _local_copies.find(settings.read().weights, self.params.repo)
-            return self._in(copy.folder if copy else _download_repo(self.params.repo), of_transformers=True)
+            return self._in(copy.folder if copy else _downloads.repository(self.params.repo), of_transformers=True)
         folder = Path(model.removeprefix(LOCAL)) if model.startswith(LOCAL) else where
         if folder is None or (where is not None and not is_dir(folder)):
             return self._named(where)
@@ -243,13 +229,19 @@ def _published_files(name: str) -> tuple[list[str], list[Path]]:
     name: `OWNER/NAME`, `OWNER/NAME@REVISION` or `MODEL:TAG`.
     """
     if "/" in name:
-        folder = _download_repo(name)
-        _transformers.find(folder)  # a model that Quorate cannot load is not worth carrying
+        folder = _downloads.repository(name, _require_loadable)
+        if not _model_files.is_image_model(_model_files.read_json(folder / _model_files.CONFIG)):
+            _transformers.find(folder)  # a model that Quorate cannot load is not worth carrying
         revisions = dict.fromkeys([folder.name, name.partition("@")[2] or "main"])
         return list(revisions), _transformers.files_in(folder)
     model, _, tag = name.partition(":")
     architecture_of(model)
     return [], [_download(model, tag, published_config(model, tag))]
+
+
+def _require_loadable(config: dict[str, Any], folder: Path) -> None:
+    if not _model_files.is_image_model(config):
+        _transformers.kind_of_clip(config, folder)
 
 
 def _copy_of_tag(name: str) -> Path | None:
@@ -267,56 +259,8 @@ def _cached_tag(published: dict[str, Any]) -> Path | None:
 def _download(name: str, tag: str, published: dict[str, Any]) -> Path:
     where = str(published.get("hf_hub") or published.get("url"))
     try:
-        with _one_line_about_retries(name, where):
+        with _downloads.one_line_about_retries(name, where):
             return _cached_tag(published) or Path(library().download_pretrained(published))
     except Exception as e:  # the hub, sockets and proxies raise all kinds of errors
-        message = f"cannot download the weights of {name} ({where}): {_first_cause(e)}"
-        raise WeightsUnavailable.of_download(f"{name}:{tag}", message, DOWNLOAD_HINT) from e
-
-
-def _download_repo(repo: str) -> Path:
-    from huggingface_hub.errors import GatedRepoError  # noqa: PLC0415
-
-    try:
-        with _one_line_about_retries(repo, "the Hugging Face hub"):
-            return _transformers.download(repo)
-    except ConfigError:
-        raise
-    except Exception as e:  # as in `_download`
-        message = f"cannot download {repo} from the Hugging Face hub: {_first_cause(e)}"
-        if isinstance(e, GatedRepoError):
-            public = f"it has no access to {repo} (its owner must {GATED_HINT})"
-            raise WeightsUnavailable(message, hint=GATED_HINT, public=public) from e
-        raise WeightsUnavailable.of_download(repo, message, DOWNLOAD_HINT) from e
-
-
-def _first_cause(error: BaseException) -> str:
-    """The text of the first error of a chain. The later ones only say that there is no file."""
-    while before := error.__cause__ or error.__context__:
-        error = before
-    return shorten(one_line(error), 240)
-
-
-@contextmanager
-def _one_line_about_retries(name: str, where: str) -> Iterator[None]:
-    """Replace the hub library's message about each of a dozen attempts with one that says it keeps trying."""
-    hub, handler = logging.getLogger("huggingface_hub"), _RetryMessage(name, where)
-    before = hub.handlers, hub.propagate
-    hub.handlers, hub.propagate = [handler], False
-    try:
-        yield
-    finally:
-        hub.handlers, hub.propagate = before
-
-
-class _RetryMessage(logging.Handler):
-    """Logs once that a download is tried again, as an error, because nothing else is shown for a minute."""
-
-    def __init__(self, model: str, where: str) -> None:
-        super().__init__()
-        self.facts: dict[str, str] | None = {"model": model, "where": where}
-
-    def emit(self, record: logging.LogRecord) -> None:
-        if self.facts is not None and "Retry" in record.getMessage():
-            log.error("cannot download the weights yet, trying again for about a minute", **self.facts)
-            self.facts = None
+        message = f"cannot download the weights of {name} ({where}): {_downloads.first_cause(e)}"
+        raise WeightsUnavailable.of_download(f"{name}:{tag}", message, _downloads.DOWNLOAD_HINT) from e

@@ -10,11 +10,12 @@ from quorate.infra.plugins import load
 from quorate.learning.inference.adapter_file import Adapter
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice, Frozen, Sha256
+from quorate.schemas.experiment import PUBLISHED_BACKBONES
 
 FOLDER, RECORD = "backbone", "backbone/fingerprints"
 """The record has no ending, because every JSON or text file in the folder may belong to the tokenizer."""
 LARGEST = 1024
-KEPT_PARAMS = ("precision", "fit", "reduced_decoding", "inspect_tower")
+KEPT_PARAMS = ("precision", "fit", "size", "reduced_decoding", "inspect_tower")
 """The parameters of a backbone that say how it is used, and not where its weights are."""
 
 
@@ -27,7 +28,7 @@ class Fingerprints(Frozen):
 
 def record(facts: AdapterFacts, export: Path) -> None:
     """Add the fingerprints to an export that has its `backbone/`. Raises ConfigError, OSError."""
-    if facts.backbone.name == "open_clip":  # Quorate brings the others with it
+    if facts.backbone.name in PUBLISHED_BACKBONES:  # Quorate brings the others with it
         copy = load("quorate.models", _choice(facts, export)).fingerprint
         both = Fingerprints(in_run=facts.backbone_fingerprint, in_export=copy)
         (export / RECORD).write_text(both.model_dump_json() + "\n", encoding="utf-8")
@@ -48,4 +49,4 @@ def on_copy(adapter: Adapter, folder: Path) -> Adapter | None:
 
 def _choice(facts: AdapterFacts, export: Path) -> Choice:
     kept = {name: value for name, value in facts.backbone.params.items() if name in KEPT_PARAMS}
-    return Choice(name="open_clip", params=kept | {"weights": str((export / FOLDER).absolute())})
+    return Choice(name=facts.backbone.name, params=kept | {"weights": str((export / FOLDER).absolute())})

@@ -53,7 +53,7 @@ def _noisy(counts: dict[str, NoisyCounts]) -> Headline:
         score=Estimate(**dict(scores.accuracy)),
         images=images,
         units=images,
-        zero_shot=scores.zero_shot.value if scores.zero_shot.is_telling else None,
+        zero_shot=scores.zero_shot.value if scores.zero_shot and scores.zero_shot.is_telling else None,
         is_noisy=True,
         noise=2 * sum(site.noise**2 for site in counts.values()),
     )

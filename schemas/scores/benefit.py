@@ -17,7 +17,7 @@ Z = 1.96
 
 
 class _Accuracies(Frozen):
-    zero_shot: Share = Field(description="the frozen backbone, 0 to 1")
+    zero_shot: Share | None = Field(None, description="the frozen backbone, 0 to 1; null without a text tower")
     commonest: Share | None = Field(None, description="always naming the owner's commonest training class, 0 to 1")
     alone: Share = Field(description="logistic regression on the owner's own images, 0 to 1")
     joint: Share = Field(description="the model that the method has trained, 0 to 1")

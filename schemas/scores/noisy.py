@@ -28,12 +28,13 @@ NoisyCount = Annotated[float, Field(ge=-1e12, le=1e12)]
 class NoisyCounts(Frozen):
     """Of one site's test images. With privacy per group, each of a group's n images counts 1 / n.
 
-    outcomes: how often neither model, only zero-shot, only the trained model, and both are right.
+    outcomes: how often neither model, only zero-shot, only the trained model, and both are right. Without
+    zero-shot, how often the model is wrong and right.
     classes: for each class of the run, the wrong and the right answers; empty if the policy withholds them.
     noise: the standard deviation of each count's noise.
     """
 
-    outcomes: tuple[NoisyCount, NoisyCount, NoisyCount, NoisyCount]
+    outcomes: tuple[NoisyCount, NoisyCount, NoisyCount, NoisyCount] | tuple[NoisyCount, NoisyCount]
     classes: tuple[tuple[NoisyCount, NoisyCount], ...] = ()
     noise: float = Field(gt=0, le=1e9)
 
@@ -65,31 +66,36 @@ class NoisyScores(Frozen):
 
     sites: tuple[Name, ...] = Field(description="that have sent counts")
     accuracy: NoisyShare
-    zero_shot: NoisyShare
-    margin: float = Field(description="half of the 95 % interval of their difference")
+    zero_shot: NoisyShare | None = Field(description="null without a text tower")
+    margin: float = Field(description="half of the 95 % interval of their difference, or of the accuracy alone")
     recall: dict[Label, NoisyShare] = Field({}, exclude_if=operator.not_, description="of each class")
+    guessing: float | None = Field(None, exclude_if=operator.not_, description="1 / classes, in place of `zero_shot`")
     without_classes: tuple[Name, ...] = Field((), exclude_if=operator.not_, description="sites that `recall` lacks")
 
     @classmethod
     def of(cls, counts: Mapping[str, NoisyCounts], classes: Sequence[str]) -> Self:
         """Add up the counts of one site or more."""
-        neither, lost, gained, both = map(fsum, zip(*(site.outcomes for site in counts.values()), strict=True))
-        variance, total = fsum(site.noise**2 for site in counts.values()), max(1.0, neither + lost + gained + both)
-        accuracy = NoisyShare.of(gained + both, neither + lost, 2 * variance)
-        zero_shot = NoisyShare.of(lost + both, neither + gained, 2 * variance)
-        of_noise = variance * (2 + 4 * (accuracy.value - zero_shot.value) ** 2)
+        sites = list(counts.values())
+        has_zero_shot = all(len(site.outcomes) == 4 for site in sites)
+        accuracy, zero_shot, margin = _with_zero_shot(sites) if has_zero_shot else _without_zero_shot(sites)
         by_class = {name: site for name, site in counts.items() if len(site.classes) == len(classes)}
         return cls(
-            sites=tuple(sorted(counts)), accuracy=accuracy, zero_shot=zero_shot,
-            margin=Z * sqrt(max(1.0, gained + lost) + of_noise) / total,
+            sites=tuple(sorted(counts)), accuracy=accuracy, zero_shot=zero_shot, margin=margin,
             recall={name: _recall(list(by_class.values()), place) for place, name in enumerate(classes) if by_class},
+            guessing=1 / len(classes) if classes and not has_zero_shot else None,
             without_classes=tuple(sorted(counts.keys() - by_class.keys())),
         )  # fmt: skip
 
     @property
-    def gain(self) -> float:
-        """The accuracy minus that of zero-shot."""
-        return self.accuracy.value - self.zero_shot.value
+    def gain(self) -> float | None:
+        """The accuracy minus that of zero-shot, if there is one."""
+        return self.accuracy.value - self.zero_shot.value if self.zero_shot else None
+
+    @property
+    def has_learned(self) -> bool:
+        """Whether the model clearly beats zero-shot, or else guessing."""
+        is_better = self.accuracy.low > (self.guessing or 0) if self.gain is None else self.gain > self.margin
+        return is_better and self.accuracy.is_telling
 
     @property
     def unproven(self) -> list[str]:
@@ -100,6 +106,23 @@ class NoisyScores(Frozen):
     def lost(self) -> list[str]:
         """The classes that it finds rarely, or perhaps never and clearly less than half of the time."""
         return [name for name, r in self.recall.items() if r.high < (1 / 2 if r.low <= HARDLY_EVER else RARELY)]
+
+
+def _with_zero_shot(sites: Sequence[NoisyCounts]) -> tuple[NoisyShare, NoisyShare | None, float]:
+    neither, lost, gained, both = map(fsum, zip(*(site.outcomes for site in sites), strict=True))
+    variance = fsum(site.noise**2 for site in sites)
+    accuracy = NoisyShare.of(gained + both, neither + lost, 2 * variance)
+    zero_shot = NoisyShare.of(lost + both, neither + gained, 2 * variance)
+    of_noise = variance * (2 + 4 * (accuracy.value - zero_shot.value) ** 2)
+    return accuracy, zero_shot, Z * sqrt(max(1.0, gained + lost) + of_noise) / max(1.0, neither + lost + gained + both)
+
+
+def _without_zero_shot(sites: Sequence[NoisyCounts]) -> tuple[NoisyShare, NoisyShare | None, float]:
+    """The first half of any site's outcomes are the model's wrong answers."""
+    wrong = fsum(count for site in sites for count in site.outcomes[: len(site.outcomes) // 2])
+    right = fsum(count for site in sites for count in site.outcomes[len(site.outcomes) // 2 :])
+    accuracy = NoisyShare.of(right, wrong, fsum(site.noise**2 * len(site.outcomes) / 2 for site in sites))
+    return accuracy, None, (accuracy.high - accuracy.low) / 2
 
 
 def _recall(sites: Sequence[NoisyCounts], place: int) -> NoisyShare:

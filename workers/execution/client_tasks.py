@@ -373,7 +373,7 @@ class ClientTask(TaskInputs):
         has_exact_model = self.method.has_personal_models and not self.method.traits.noisy_state
         is_due = experiment.evaluate.noisy_scores and self.has_last_version and not has_exact_model
         answers = self._answers(slot) if is_due else None
-        if not (self.gate and found.zero_shot and answers and answers.has_same_data()):
+        if not (self.gate and answers and answers.has_same_data()):
             return None
         weights = weights_of_test_images(found.owner, answers.budget.unit)
         exact = ExactCounts.of(found.test, found.zero_shot, weights, len(self.setting.classes))

@@ -14,7 +14,7 @@ from quorate.data.label_matrix import label_matrix
 from quorate.learning.privacy.accounting import cost_of
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import Refused
-from quorate.schemas.experiment import Experiment, SiteData
+from quorate.schemas.experiment import PUBLISHED_BACKBONES, Experiment, SiteData
 from quorate.schemas.messages import Task
 from quorate.schemas.objective import ABSENT, UNKNOWN
 from quorate.schemas.policy import RUN_EPSILON, Policy
@@ -192,7 +192,7 @@ def _backbones(experiment: Experiment) -> Iterator[Choice]:
 def _source(backbone: Choice) -> str:
     """Where the weights come from: a path, a repository on the hub, a tag of open_clip, or the plugin itself."""
     params = backbone.params
-    if backbone.name != "open_clip":
+    if backbone.name not in PUBLISHED_BACKBONES:
         return backbone.name
     model = str(params.get("model") or "")
     local = model.removeprefix("local-dir:") if model.startswith("local-dir:") else None

@@ -25,16 +25,19 @@ from quorate.workers.scoring.owner_scores import Scored
 
 @dataclass(frozen=True)
 class ExactCounts:
-    """The tables of `NoisyCounts` before the noise: outcomes (4,) and classes (2 K,). They never leave the site."""
+    """The tables of `NoisyCounts` before the noise: outcomes (4,) or (2,), classes (2 K,). They stay at the site."""
 
     outcomes: torch.Tensor
     classes: torch.Tensor
 
     @classmethod
-    def of(cls, model: Scored, zero_shot: Scored, weights: torch.Tensor, classes: int) -> "ExactCounts":
+    def of(cls, model: Scored, zero_shot: Scored | None, weights: torch.Tensor, classes: int) -> "ExactCounts":
         """Count the answers for the same images. An image with several labels has no one class, so none is counted."""
-        right, before = model.right.long(), zero_shot.right.long()
-        outcomes = weights.new_zeros(4).index_add(0, 2 * right + before, weights)
+        right = model.right.long()
+        if zero_shot:
+            outcomes = weights.new_zeros(4).index_add(0, 2 * right + zero_shot.right.long(), weights)
+        else:
+            outcomes = weights.new_zeros(2).index_add(0, right, weights)
         if model.y.dim() > 1:
             return cls(outcomes, weights.new_zeros(0))
         return cls(outcomes, weights.new_zeros(2 * classes).index_add(0, 2 * model.y + right, weights))
@@ -44,7 +47,8 @@ class ExactCounts:
         tables = [self.outcomes, self.classes] if per_class and len(self.classes) else [self.outcomes]
         exact, std = torch.cat(tables), multiplier * sqrt(len(tables))
         cells = (exact + noise.gaussian(len(exact), std)).round(decimals=2)
-        return NoisyCounts(outcomes=tuple(cells[:4].tolist()), classes=tuple(cells[4:].view(-1, 2).tolist()), noise=std)
+        outcomes, classes = cells.tensor_split([len(self.outcomes)])
+        return NoisyCounts(outcomes=tuple(outcomes.tolist()), classes=tuple(classes.view(-1, 2).tolist()), noise=std)
 
 
 def weights_of_test_images(owner: Owner, unit: str) -> torch.Tensor:

@@ -174,9 +174,11 @@ def compare(
         kept = alone.personal_on_all_folds(heads, balanced=balanced, cached=cached)
     if kept and cached and setting.experiment.sites and setting.experiment.unit_privacy:
         kept = kept | own_flag(found.kept, features, setting)
-    if not len(found.test.y) or not found.zero_shot:
+    if not len(found.test.y):
         return Comparison(None, kept, None, heads=heads)
-    models = {"zero_shot": found.zero_shot, "joint": found.test, "alone": alone.scored(heads)}
+    models = {"joint": found.test, "alone": alone.scored(heads)}
+    if found.zero_shot:
+        models["zero_shot"] = found.zero_shot
     if personal:
         models["personal"] = alone.blended(personal)
     if spec.per_class:

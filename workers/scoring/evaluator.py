@@ -35,6 +35,7 @@ from quorate.workers.scoring import threshold_tests
 from quorate.workers.scoring._certifying import choosing_places
 from quorate.workers.scoring._copy_search import CopySearch
 from quorate.workers.scoring._doubt_sums import with_doubt
+from quorate.workers.scoring._label_check import exchanged_labels
 from quorate.workers.scoring._questions import Questions
 from quorate.workers.scoring.earlier_model import earlier_scorer
 from quorate.workers.scoring.owner_scores import Evaluation, Scored, joined, pooled
@@ -80,8 +81,8 @@ class Evaluator:
 
     @property
     def measures_zero_shot(self) -> bool:
-        """At the start, and again at the end for sites that have joined in between."""
-        return self.inputs.age == 0 or self._may_be_last
+        """At the start, and again at the end for sites that have joined in between. Never without a text tower."""
+        return self.inputs.setting.has_text and (self.inputs.age == 0 or self._may_be_last)
 
     def _evaluate(self, slot: ClientSlot) -> tuple[ClientResult, Evaluation]:
         """Score one client. Returns its result, and the scores of its single images, which stay here."""
@@ -153,6 +154,9 @@ class Evaluator:
             results[first] = self._with_visitors(results[first], clients)
         if has_classes and self._measures_doubt:
             results.update(with_doubt(results, clients, inputs.owners, experiment))
+        if found := exchanged_labels(inputs, {name: own.owner for name, own in clients.items()}):
+            last = next(reversed(results))  # the run ends with this result
+            results[last] = results[last].model_copy(update={"exchanges": found})
         self._compare(clients, results)
         if self._may_be_last:
             CopySearch.of(inputs.task, inputs.setting, inputs.resources).add_to(results, evaluated)

@@ -34,13 +34,14 @@ from quorate.infra.disk.file_status import is_dir
 from quorate.infra.formats.yaml_files import Document
 from quorate.infra.plugins import is_outside, load
 from quorate.infra.terminal.formatting import counted, listed
+from quorate.models._image_model_names import image_model_params
 from quorate.models._recommended import pinned
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM, TEST_SHARE, Setup, Size, best_settings
 from quorate.orchestrator.experiment.fitting_backbone import DOWNLOAD, fitting_backbone
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import HUB_NAME, Data, Model
+from quorate.schemas.experiment import HUB_NAME, IMAGE_MODEL, PUBLISHED_BACKBONES, Data, Model
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.objective import DEFAULT_METHODS, Objective
 from quorate.schemas.validation_errors import shorten
@@ -99,8 +100,11 @@ class Training:
     def __post_init__(self) -> None:
         if self.epsilon is not None and not (isinstance(self.epsilon, int | float) and 0.01 <= self.epsilon <= 10_000):
             raise ConfigError("epsilon must be a number from 0.01 to 10,000", hint="1 is strong, and 8 is moderate")
-        if self.backbone and not (_is_plugin(self.backbone) or _tag(self.backbone) or _is_on_hub(self.backbone)):
-            hint = "write OWNER/NAME on the Hugging Face hub, MODEL:TAG of open_clip, or small for icons"
+        if self.backbone and not _is_known(self.backbone):
+            hint = (
+                "write OWNER/NAME on the Hugging Face hub, MODEL:TAG of open_clip, or small for icons; "
+                "for an image model of your own, its FOLDER or MODEL:FILE, such as resnet50:ours.pt"
+            )
             raise ConfigError(f"the backbone {shorten(self.backbone)!r} is unknown", hint=hint)
         method = self.method and load("quorate.learning.methods", Choice(name=self.method, params=self.params))
         needs_public = method and method.traits.needs_public
@@ -127,7 +131,7 @@ class Training:
         """
         method = Choice(name=self.method_for(owners.objective))
         if self.epsilon:
-            is_published = _choice(self.backbone or fitting_backbone(owners)[0]).name == "open_clip"
+            is_published = _choice(self.backbone or fitting_backbone(owners)[0]).name in PUBLISHED_BACKBONES
             share = TEST_SHARE["evaluate.test_share"] if is_published else None
             return Splitter(data, 0, independent=True, uses_all_labels=True, test_share=share).owners(images, None)
         if test_share := profile_of(method.name).test_share:
@@ -284,9 +288,19 @@ def _origin(backbone: str) -> str:
         return f"bundled, and only for {BUNDLED[backbone]}; for other images write {PHOTOS}"
     if is_outside(backbone):
         return "your own plugin"
+    if params := _image_model(backbone):
+        return "an image model without a text tower" + ("; the first run downloads it" if "repo" in params else "")
     if tag := _tag(backbone):
         return "the first run downloads open_clip's {}:{}".format(*tag)
     return DOWNLOAD if _is_siglip(backbone) else "the first run downloads it, if it is a CLIP or SigLIP of transformers"
+
+
+def _is_known(backbone: str) -> bool:
+    return bool(_is_plugin(backbone) or _image_model(backbone) or _tag(backbone) or _is_on_hub(backbone))
+
+
+def _image_model(backbone: str) -> dict[str, str] | None:
+    return None if _is_plugin(backbone) else image_model_params(backbone)
 
 
 def _is_plugin(backbone: str) -> bool:
@@ -398,6 +412,9 @@ def backbone_text(backbone: str) -> str:
     """Return the value of `model.backbone` for a name as `Training` takes it."""
     if backbone in BUNDLED:
         return backbone
+    if params := _image_model(backbone):
+        pairs = ", ".join(f"{key}: {json.dumps(value, ensure_ascii=False)}" for key, value in params.items())
+        return f"{{name: {IMAGE_MODEL}, params: {{{pairs}}}}}"
     if tag := _tag(backbone):
         return f"{{name: open_clip, params: {{model: {tag[0]}, pretrained: {tag[1]}}}}}"
     name = pinned(backbone)

@@ -19,6 +19,8 @@ class Adapter(Protocol):
     """Whether the model takes cached features. False if it takes images."""
     learns_words: bool = False
     """Whether the model learns a prompt, which needs a backbone with a text tower."""
+    needs_text: bool = False
+    """Whether the model has no head of its own, and can only compare images with the class texts."""
 
     @abstractmethod
     def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:

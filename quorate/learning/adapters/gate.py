@@ -140,6 +140,7 @@ class Gate(Plugin):
     paper = (
         "Lu et al., FedCLIP: Fast Generalization and Personalization for CLIP in Federated Learning, arXiv 2302.13485"
     )
+    needs_text = True
 
     class Params(Frozen):
         """No parameters."""

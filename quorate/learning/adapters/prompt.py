@@ -52,6 +52,7 @@ class Prompt(Plugin):
         "the text after the class name stays as in the prompt; the paper has a full stop there",
     )
     learns_words = True
+    needs_text = True
 
     class Params(Frozen):
         """No parameters. There is one vector for each token before `{}`."""

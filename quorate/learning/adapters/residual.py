@@ -50,6 +50,7 @@ class Residual(Plugin):
         "the second relu is from the released code; the paper's formula has only the first",
         "the ratio is fixed; the paper searches for it per data set",
     )
+    needs_text = True
 
     class Params(Frozen):
         """ratio: the share of the bottleneck's output. reduction: feature length / bottleneck width."""

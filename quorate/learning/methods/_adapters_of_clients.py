@@ -45,6 +45,8 @@ class Kind(LocalTraining):
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The adapter. It records another backbone in a tensor's name, which no codec or mean changes."""
+        if self.other_backbone and self.adapter_needs_text and not setting.has_text:
+            raise ConfigError(f"the backbone of adapter {group} has no text tower", hint="use the adapter linear")
         model = super().build(setting, group, generator)
         if self.other_backbone:
             model.register_buffer(BACKBONE + setting.fingerprint, torch.zeros(1))
@@ -109,6 +111,11 @@ class SeveralAdapters(Method):
     def learns_words(self) -> bool:
         """Whether one of the adapters does."""
         return any(kind.learns_words for kind in self.kinds.values())
+
+    @property
+    def adapter_needs_text(self) -> bool:
+        """Whether one of the adapters on the run's backbone does."""
+        return any(kind.adapter_needs_text and not kind.other_backbone for kind in self.kinds.values())
 
     def model_warnings(self, setting: Setting) -> Iterator[str]:
         """Those of each adapter on the run's backbone, and of adapters that nobody trains."""

@@ -47,6 +47,7 @@ class Cca(Method):
     profile = MethodProfile(
         settings={"rounds.tolerance": 0.5, "rounds.min_updates": 2},
         sends_sums=True,
+        needs_text=True,
         sums_validation_images=True,
         model_params=(),
     )

@@ -95,7 +95,9 @@ class FedClip(LocalMethod):
         "with privacy per image or group, the gate has 32 hidden units, and its second layer is first computed from "
         "the class texts and the noisy mean embedding; each round takes one clipped and noisy step of SGD",
     )
-    profile = MethodProfile(adapter="gate", has_narrow_gate=True, zero_shot_share=0.75, gains_by_restart=True)
+    profile = MethodProfile(
+        adapter="gate", has_narrow_gate=True, zero_shot_share=0.75, gains_by_restart=True, needs_text=True
+    )
     traits = Traits(objectives=OBJECTIVES, standardised=True, noisy_steps=True)
 
     class Params(AutoSteps):

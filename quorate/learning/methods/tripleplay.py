@@ -136,6 +136,11 @@ class TriplePlay(LocalMethod):
 
     params: Params
 
+    @property
+    def adapter_needs_text(self) -> bool:
+        """Only the linear head can do without."""
+        return self.params.adapter != "linear"
+
     def model_warnings(self, setting: Setting) -> Iterator[str]:
         """Of the recipe, and of the parts that are switched off."""
         p = self.params

@@ -20,7 +20,10 @@ class ZeroShot(Method):
     paper = "Radford et al., Learning Transferable Visual Models From Natural Language Supervision, arXiv 2103.00020"
     deviations = ("one prompt by default; the paper averages 80 for ImageNet. `model.prompts` takes any number",)
     profile = MethodProfile(
-        settings={"rounds.versions": 0}, baseline="untrained", unused_plugins=("aggregator", "codec", "selector")
+        settings={"rounds.versions": 0},
+        baseline="untrained",
+        unused_plugins=("aggregator", "codec", "selector"),
+        needs_text=True,
     )
     traits = Traits(trains=False, objectives=OBJECTIVES)
 

@@ -74,6 +74,7 @@ class ZooPFL(Method):
         standardised_params={"lr": 1e-3, "epochs": 3, "estimator": "random"},
         model_params=("latent", "embedding", "keep_detail", "black_box"),
         training_only=("pretrained",),
+        needs_text=True,
         asks_black_box=True,
         has_personal_models=True,
     )

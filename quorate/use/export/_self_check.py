@@ -27,6 +27,7 @@ from quorate.data.shapes.things import THINGS
 from quorate.learning.inference.classifier import Classifier
 from quorate.learning.inference.onnx_model import TOLERANCE
 from quorate.models import _export
+from quorate.models._clip import Clip
 from quorate.models._model_files import one_line
 from quorate.schemas.errors import ConfigError
 from quorate.use.description import CONFIG
@@ -61,8 +62,9 @@ def check(folder: Path, model: Classifier) -> None:
 
 def _compare(program: str, found: torch.Tensor, expected: torch.Tensor, model: Classifier) -> None:
     difference = float((found - expected).abs().max())
-    backbone: Any = model.features.backbone
-    if backbone.checkpoint.precision == "fp32" and not difference <= TOLERANCE:  # others compute in another precision
+    backbone = model.features.backbone
+    is_exact = not isinstance(backbone, Clip) or backbone.checkpoint.precision == "fp32"  # as the program is
+    if is_exact and not difference <= TOLERANCE:
         how = f"by {difference:.2g} in a {'vector' if program == VECTORS else 'probability'}"
         message = f"{program} differs from `quorate predict` {how}, so nothing is exported"
         raise ConfigError(message, hint="an export needs a backbone that prepares and encodes images as open_clip does")

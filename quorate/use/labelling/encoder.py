@@ -79,7 +79,7 @@ class Encoder:
     """Fills in the features of some images, in their order. plain: the backbone without statistics of inner blocks.
 
     done: images that were tried. fresh: those that the cache did not have. unreadable: why images have no features.
-    zero_shot: the weight of the zero-shot head; it is there before the first feature.
+    zero_shot: the weight of the zero-shot head, or zeros without a text tower; it is there before the first feature.
     """
 
     def __init__(
@@ -140,7 +140,8 @@ class Encoder:
     def _run(self, threads: int) -> None:
         try:
             use_torch_threads(threads)
-            self.zero_shot = self.plain.scale() * self.plain.texts(self._classes, Model().prompts)
+            if self.plain.backbone.has_text:
+                self.zero_shot = self.plain.scale() * self.plain.texts(self._classes, Model().prompts)
             with reporting_to(self._count_fresh):
                 self._encode()
         except BaseException as e:  # the thread that waits for features raises it
