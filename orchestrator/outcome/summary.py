@@ -147,6 +147,11 @@ def _best(best: dict[str, Any], evaluations: Evaluations) -> Best:
     )
 
 
+def pause_warning(paused: kinds.PausedEvent) -> str:
+    """Return what the warnings of a report say about a pause."""
+    return f"the run paused: {paused.reason}"
+
+
 def _warnings(events: Iterable[Event], evaluations: Evaluations) -> Iterator[str]:
     """What the run has warned of, why it paused, and which sites were refused for good."""
     yield from exposures.in_journal(events)
@@ -155,7 +160,7 @@ def _warnings(events: Iterable[Event], evaluations: Evaluations) -> Iterator[str
             case kinds.WarnedEvent():
                 yield facts.reason
             case kinds.PausedEvent():
-                yield f"the run paused: {facts.reason}"
+                yield pause_warning(facts)
             case kinds.FinishedEvent() if facts.cause in _UNEXPECTED:
                 yield f"the run has ended early, because {facts.reason}"
     yield from absences.refusals(evaluations.refused)

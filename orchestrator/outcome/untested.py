@@ -26,8 +26,8 @@ CAUSES: dict[Cause, tuple[str, str]] = {
         "hold out other patients, or give no split",
     ),
     "unknown": (
-        "a site holds back a tiny test, there are too few images or groups, a given split has none, or an earlier "
-        "model has learned from all",
+        "a site keeps its few test images private, there are too few images or groups, a given split has none, or an "
+        "earlier model has learned from all",
         "label images of new patients or groups for the test",
     ),
 }

@@ -3,12 +3,14 @@
 from collections.abc import Iterator, Sequence
 
 from quorate.data.multimaps import lists_by_key
-from quorate.infra.terminal.formatting import counted, percent, plain, share
+from quorate.infra.terminal.formatting import counted, listed, percent, plain, share
 from quorate.orchestrator.outcome.confidence_intervals import with_span
 from quorate.orchestrator.outcome.untested import legend, marked
 from quorate.reports._tables import percents
-from quorate.reports.document import Row, Rows, Section
+from quorate.reports.attachments import Attachment
+from quorate.reports.document import Point, Row, Rows, Section
 from quorate.schemas.report import Report
+from quorate.schemas.scores._scored import Evaluation
 from quorate.schemas.scores.class_scores import Cell, ClassScores, Scores, weakest_first
 
 NOTE = (
@@ -17,6 +19,34 @@ NOTE = (
 )
 TAKEN_FOR = 3
 """Other classes that the table names for a class."""
+_WEAKEST = 3
+"""Classes that the first screen names."""
+
+
+def point(report: Report, later: Attachment | None) -> Iterator[Point]:
+    """Yield what the leading score has to beat, and the classes that the model finds least."""
+    headline = later.evaluation.headline if later else report.headline
+    if report.objective != "single_label" or headline.score is None:
+        return
+    tested = _tested(report, later)
+    weakest = sorted((name for name in tested if tested[name][1] < 1), key=lambda name: tested[name][1])[:_WEAKEST]
+    found = [f"{name} ({round(tested[name][0] * tested[name][1]):,} of {tested[name][0]:,})" for name in weakest]
+    weak = f"The model is right least often on {listed(found)}." if found else ""
+    if sum(images for images, _ in tested.values()) == headline.images:
+        name = max(tested, key=lambda name: tested[name][0])
+        share = percent(tested[name][0] / headline.images)
+        yield Point("Classes:", f"Always answering the most common one ({name}) gives {share}.", weak)
+    else:
+        unknown = "Not all owners gave exact counts per class, so the score of always giving one answer is unknown."
+        yield Point("Classes:", "", f"{unknown} {weak}".strip())
+
+
+def _tested(report: Report, later: Attachment | None) -> dict[str, tuple[int, float]]:
+    """The number of test images of each class in the leading test, and the share of them that the model finds."""
+    if later and isinstance(later.evaluation, Evaluation):
+        classes = (later.evaluation.unseen or later.evaluation.scores).classes
+        return {c.name: (c.images, c.sensitivity.value) for c in classes if c.images and c.sensitivity}
+    return {c.name: (c.images, c.recall) for c in report.classes if c.images and c.recall is not None}
 
 
 def section(report: Report, most: int, *, is_whole: bool) -> Section:

@@ -7,7 +7,7 @@ from quorate.infra.terminal.formatting import listed, percent
 from quorate.orchestrator.outcome._sentences import Answer
 from quorate.reports.document import Row, Rows
 from quorate.schemas.scores._doubt import CERTAINTY, Answered, Reliability
-from quorate.schemas.scores.class_scores import _units
+from quorate.schemas.scores.intervals import effective_size
 from quorate.schemas.scores.overall import FEWEST_OF_OWNER
 
 LARGE_GAP = 0.05
@@ -24,7 +24,7 @@ MEANING = (
 def sentences(found: Reliability) -> Iterator[str]:
     """On probabilities that mislead, and on the error rate if one is named."""
     if found.confidence is not None and found.accuracy is not None:
-        units = _units(found.images, found.grouped_pairs)
+        units = effective_size(found.images, found.grouped_pairs)
         chance = 2 * math.sqrt(max(share * (1 - share) for share in (found.confidence, found.accuracy)) / units)
         if units >= FEWEST_OF_OWNER and abs(found.confidence - found.accuracy) > max(LARGE_GAP, chance):
             yield (
@@ -53,7 +53,11 @@ def details(found: Reliability, most: int) -> Iterator[Rows]:
     if found.confidence is not None:
         shares = (found.accuracy, found.confidence, found.uncalibrated, found.unfamiliar)
         head = ("temperature", "accuracy", "confidence", "uncalibrated", "unfamiliar")
-        worth = f" (worth {_units(found.images, found.grouped_pairs):,.0f} independent)" if found.grouped_pairs else ""
+        worth = (
+            f" (worth {effective_size(found.images, found.grouped_pairs):,.0f} independent)"
+            if found.grouped_pairs
+            else ""
+        )
         yield Rows(
             f"calibration and flags on {found.images:,} test images{worth}, in %",
             head,

@@ -45,7 +45,7 @@ class Room:
 
 TERMINAL = Room()
 
-_WORRIES = ("early", "review", "missing", "untested", "trust", "failures", "long", "pace")
+_WORRIES = ("early", "review", "missing", "untested", "trust", "failures", "long")
 
 CROSS_VALIDATION = (
     "The images are divided into five folds. Each fold is tested with a joint, an own and a personal model that have "
@@ -89,7 +89,7 @@ def _with_role(section: Section) -> Section:
     is_doubt = section.key in ("private", "visitors") and not all(isinstance(s, Detail) for s in section.sentences)
     if is_doubt or section.key in _WORRIES:
         return replace(section, role="worry")
-    is_background = section.key in ("folds", "review-unknown") or not (section.sentences or section.table)
+    is_background = section.key in ("folds", "review-unknown", "pace") or not (section.sentences or section.table)
     return replace(section, role="background") if is_background else section
 
 
@@ -120,7 +120,8 @@ def _pace(report: Report, room: Room) -> Section:
     ]
     details = [Rows("time per task, and rounds held up", head, rows, by="site")] if rows else []
     held = map(Answer, pace.hold_sentences(report.hold, has_finished=report.status == "finished"))
-    sentences = list(filter(None, (*held, *pace.sentences(report.pace), report.why_waited)))
+    why = report.why_waited if report.pace or report.status != "finished" else ""
+    sentences = list(filter(None, (*held, *pace.sentences(report.pace), why)))
     return Section("pace", "Who held the run up", sentences, details=details)
 
 

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
 from rich.console import Console
 
@@ -11,13 +12,22 @@ from quorate.reports.screen import HEIGHT, Step, screen
 
 _BREAKS = ("(?<=,) (?=or )", "(?<=:) ", r" (?=\([-+\d])")
 """Where a long finding is best broken: at `or`, after its colon, or before its figures."""
+_KEPT_POINTS = 2
 
 
 def short(document: Document, steps: Sequence[Step], width: int, more: str, kept: int = 1) -> list[str]:
-    """The first screen, then as many worries and steps as fit. more, kept: as for `screen`."""
-    head = _wrapped([*document.first_screen, *document.remarks, *document.answers], width)
-    lines = screen([head], document.worries, steps, width, more, kept=kept)
-    return lines if len(lines) <= HEIGHT else screen([head], document.worries, steps[:1], width, more, kept=kept)
+    """The gist of the first screen, then as many worries and steps as fit. more, kept: as for `screen`.
+
+    If that is too long, the second step gives way, and then the first points.
+    """
+    points = [replace(point, more="") for point in document.points if point.gist]
+
+    def laid_out(skipped: int, shown: Sequence[Step]) -> list[str]:
+        head = [*replace(document, points=points[skipped:]).first_screen, *document.remarks, *document.answers]
+        return screen([_wrapped(head, width)], document.worries, shown, width, more, kept=kept)
+
+    layouts = [laid_out(0, steps), *(laid_out(n, steps[:1]) for n in range(max(1, len(points) - _KEPT_POINTS + 1)))]
+    return next((lines for lines in layouts if len(lines) <= HEIGHT), layouts[1])
 
 
 def print_full(document: Document, console: Console) -> None:

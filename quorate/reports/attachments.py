@@ -1,5 +1,7 @@
 """The results of `evaluate` that were attached to a run. Each is a file in the folder `evaluations` of the run."""
 
+from collections.abc import Sequence
+from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
 
@@ -42,6 +44,21 @@ class Attachment(Frozen):
         return self.evaluation.headline.score is not None and (self.is_checked or self.is_vouched_for)
 
 
+@dataclass(frozen=True)
+class Attached:
+    """All that is attached to a run. results: the one with the most images first. damaged: the names of other files."""
+
+    results: Sequence[Attachment] = ()
+    damaged: Sequence[str] = ()
+
+    def leading(self, model: ScoredModel) -> Attachment | None:
+        """Return the best evidence on a model, which is its largest result on unseen images."""
+        return next((one for one in self.results if one.model == model and one.is_unseen), None)
+
+
+NOTHING = Attached()
+
+
 def save(attachment: Attachment, source: Path, run: Path) -> None:
     """Store it in the folder of a run, in place of a result of the same model on that source. Raises ConfigError."""
     key = sha256(attachment.model.model_dump_json().encode() + bytes(source.resolve())).hexdigest()[:16]
@@ -50,14 +67,16 @@ def save(attachment: Attachment, source: Path, run: Path) -> None:
         files.write_whole(run / FOLDER / f"{key}.json", attachment.model_dump_json(indent=2).encode())
 
 
-def attached_to(run: Path) -> list[Attachment]:
-    """Those in the folder of a run, the one with the most images first. Raises ConfigError."""
+def attached_to(run: Path) -> Attached:
+    """Return what the folder of a run holds. Raises ConfigError."""
     stored = sorted((run / FOLDER).glob("[!.]*.json")) if is_dir(run / FOLDER) else []
-    return sorted(map(_read, stored), key=lambda attachment: -attachment.evaluation.headline.images)
+    read = {file.name: _read(file) for file in stored}
+    results = sorted(filter(None, read.values()), key=lambda attachment: -attachment.evaluation.headline.images)
+    return Attached(results, [name for name, attachment in read.items() if attachment is None])
 
 
-def _read(file: Path) -> Attachment:
+def _read(file: Path) -> Attachment | None:
     try:
         return Attachment.model_validate_json(files.read_whole(file, LARGEST))
     except OSError, ValidationError:
-        raise ConfigError(f"cannot read the evaluation {file}", hint="delete it, and attach it again") from None
+        return None

@@ -65,10 +65,16 @@ class Fact:
 
 @dataclass(frozen=True)
 class Point:
-    """A reader's question, and the answer in whole sentences."""
+    """A reader's question, and the answer in whole sentences. more: further ones, for which a terminal has no room."""
 
     label: str
-    text: str
+    gist: str
+    more: str = ""
+
+    @property
+    def text(self) -> str:
+        """The whole answer."""
+        return f"{self.gist} {self.more}".strip()
 
 
 @dataclass(frozen=True)

@@ -9,8 +9,9 @@ from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.reports import _circumstances, _classes, _owners, _sections, evaluation_document, short_report
 from quorate.reports._sections import TERMINAL, Room
-from quorate.reports.attachments import Attachment, ScoredModel
+from quorate.reports.attachments import FOLDER, NOTHING, Attached, Attachment, ScoredModel
 from quorate.reports.document import Document, Fact, Role, Rows, Section
+from quorate.schemas.events import PausedEvent, of_type
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.measure import owner_scores
 from quorate.schemas.from_events.timeline import RunTimeline
@@ -26,34 +27,51 @@ _SO_FAR = ("trouble", "early", "owners", "labels", "classes")
 
 
 def of_run(
-    report: Report, events: Sequence[Event], room: Room = TERMINAL, attached: Sequence[Attachment] = (),
+    report: Report, events: Sequence[Event], room: Room = TERMINAL, attached: Attached = NOTHING,
     model: ScoredModel | None = None,
 ) -> Document:  # fmt: skip
     """Return the document. The best evidence leads: the largest attached result on unseen images, if there is one.
 
     model: the one that the document is about; by default the run's joint model.
     """
+    report = _as_shown(report, events, attached)
     evaluations = Evaluations(events)
     model = model or ScoredModel(sha256=report.adapter_sha256, whose="")
-    later = next((one for one in attached if one.model == model and one.is_unseen), None)
+    later = attached.leading(model)
     sections = [
-        *_attached(attached, model, later, room),
+        *_attached(attached.results, model, later, room),
         _trouble(report),
+        _classes.section(report, min(room.rows, _OPEN_CLASSES), is_whole=room.is_wide),
         *_sections.sections(report, room),
         _owners.section(report, evaluations, room.rows),
-        _classes.section(report, min(room.rows, _OPEN_CLASSES), is_whole=room.is_wide),
     ]
     return Document(
         title=report.run,
         result=list(short_report.result(report, evaluations.method, later)),
         caveat=short_report.caveat(report, later),
         facts=list(_facts(report, later)),
-        points=_circumstances.points(report, events, evaluations),
+        points=[*_classes.point(report, later), *_circumstances.points(report, events, evaluations)],
         sections=sorted(filter(None, sections), key=lambda section: get_args(Role).index(section.role)),
         remarks=list(short_report.remarks(report, evaluations.method)),
         answers=short_report.answers(report),
         worries=short_report.worries(report),
     )
+
+
+def has_only_untrained_scores(report: Report) -> bool:
+    """Whether the run broke off before any trained version was scored."""
+    return report.status in ("failed", "cancelled") and not report.version
+
+
+def _as_shown(report: Report, events: Sequence[Event], attached: Attached) -> Report:
+    """The report without the scores of a model that was never trained, and without pauses that are over."""
+    if has_only_untrained_scores(report):
+        unscored = Evaluations(event for event in events if event.event != "evaluated")
+        report = report.model_copy(update=summary.scores_at(unscored, 0))
+    over = {summary.pause_warning(facts) for _, facts in of_type(events, PausedEvent) if report.status == "finished"}
+    warnings = [f"cannot read {FOLDER}/{name}; delete it, and attach that result again" for name in attached.damaged]
+    warnings += [warning for warning in report.warnings if warning not in over]
+    return report.model_copy(update={"warnings": tuple(warnings)})
 
 
 def so_far(run: RunTimeline, events: Sequence[Event], room: Room, version: int) -> Document:
@@ -70,7 +88,7 @@ def so_far(run: RunTimeline, events: Sequence[Event], room: Room, version: int) 
     if report.status != "finished":
         how = {"failed": "has failed", "cancelled": "was cancelled"}.get(report.status, "has not finished: it is")
         result[0] = f"Result: run {run.run} {how} at version {run.version} of {run.versions}."
-    if version != run.version and report.headline.score:
+    if version != run.version and report.headline.score and not has_only_untrained_scores(report):
         result.append(f"The scores are those of version {version}, the last one evaluated.")
     return replace(whole, result=result, sections=[section for section in whole.sections if section.key in _SO_FAR])
 

@@ -21,10 +21,11 @@ from quorate.schemas.migrations import exposures as stored_exposures
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
-from quorate.schemas.scores._scored import Estimate, Evaluation
+from quorate.schemas.scores._scored import Evaluation
 from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.schemas.scores.class_scores import ranking_scores
 from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.intervals import Estimate
 from quorate.schemas.scores.more_labels import lacking, more_labels
 from quorate.schemas.waiting import WaitingEvent
 
@@ -92,7 +93,7 @@ def _own_score(report: Report, method: str) -> str:
         subjects = {"personal": "the personal models have", "variants": "the variants of the model have"}
         subject = subjects.get(_scored_with(report, method), "the joint model has")
     before = "" if headline.zero_shot is None else f", against {percent(headline.zero_shot)} without training"
-    if report.noisy_scores:
+    if report.noisy_scores and report.noisy_scores.zero_shot:
         figure = private_scores.figure(report.noisy_scores.zero_shot)
         before = "" if figure == private_scores.UNKNOWN else f", against {figure} without training"
     return f"{subject} {_has(headline)}{before}{not_counting(report.left_out)}{reviews.after_review(report.review)}"

@@ -19,6 +19,7 @@ from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_beginning, read_ends, read_journal, read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.snapshots import is_snapshot
+from quorate.reports.attachments import NOTHING, ScoredModel, attached_to
 from quorate.reports.next_steps import owner_option
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.advice import Flag, advise
@@ -85,12 +86,28 @@ class Source:
 
 
 def describe(adapter: Adapter, source: Source) -> Description | None:
-    """Return which model this is, and its score. None for an adapted model, and for the only one of its run."""
+    """Return which model this is, and its score, which is an attached one if that leads the model's reports.
+
+    None for an adapted model, and for the only one of its run if nothing is attached.
+    """
     if adapter.facts.adaptations:
         return None
     if source.report is None and (stored := _of_export(adapter.facts, source)):
         return stored
-    return shortened(_described(adapter, source), read_short_names(source.file.parent))
+    described = _described(adapter, source)
+    attached = attached_to(source.file.parent) if source.report else NOTHING
+    if attached.results and (later := attached.leading(scored_model(adapter, source.file, source.wanted))):
+        headline = later.evaluation.headline
+        score = f"its {headline.name} is {headline}, from {later.images!r}"
+        model = described.model if described else "the joint model"
+        described = Description(model=model, score=score, is_scored=described is None or described.is_scored)
+    return shortened(described, read_short_names(source.file.parent))
+
+
+def scored_model(adapter: Adapter, file: Path, wanted: Wanted) -> ScoredModel:
+    """Return which model of its run this is. Raises ConfigError."""
+    whose = adapter.facts.client or adapter.facts.group or wanted.group or ALL
+    return ScoredModel(sha256=run_folder.checked_adapter(file).facts.first_sha256, whose="" if whose == ALL else whose)
 
 
 def note_on(adapter: Adapter, source: Source, description: Description) -> str:

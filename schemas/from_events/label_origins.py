@@ -16,7 +16,7 @@ class LabelOrigins:
         """Return it in words, for a reader outside the field. It follows the number of images."""
         said = [f"Of these, {self.drawn:,} were drawn at random."] if self.drawn else []
         if self.chosen:
-            said.append(f"A model chose {self.chosen:,} as worth a label, and no score rests on those.")
+            said.append(f"A model chose {self.chosen:,} for people to label; those only train, and never test.")
         if self.other:
             said.append(f"How the other {self.other:,} were chosen is not on record.")
         return " ".join(said)

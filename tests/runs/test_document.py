@@ -61,15 +61,24 @@ def leads(text):
 def test_an_attached_result_is_stored_whole_and_leads_text_page_notebook_and_card():
     own = str(quorate.load("r").headline)
     assert not leads(reported())
-    printed = json.loads(evaluated("r", "later", "--attach", "--json").stdout)
     evaluated("r", "later", "--attach")
-    (stored,) = attached_to(RUN)
+    printed = json.loads(evaluated("r", "later", "--attach", "--json").stdout)
+    (stored,) = attached_to(RUN).results
     assert stored.evaluation.model_dump(mode="json") == printed
     result = quorate.load("r")
     page, card = result.report().read_text(), (result.export("out") / "README.md").read_text()
     for text in (reported(), reported("-v"), page, result._repr_html_(), card):
         assert leads(text) and text.index(str(stored.evaluation.headline)) < text.index(own)
         assert "flat-" not in text, "the names of the files stay in the folder of the run"
+
+
+def test_export_and_serve_state_the_attached_score_and_the_card_states_it_once():
+    evaluated("r", "later", "--attach")
+    (stored,) = attached_to(RUN).results
+    score = str(stored.evaluation.headline)
+    assert score in " ".join(command("export", "r", "--to", "out").stdout.split())
+    assert all(score in quorate.load(model).description for model in ("r", "out"))  # which `serve` prints
+    assert Path("out/README.md").read_text().count(score) == 1
 
 
 def test_python_attaches_too():
@@ -109,16 +118,19 @@ def test_a_model_outside_its_run_takes_no_attachment():
     shutil.copy(RUN / "adapter.safetensors", "copy.safetensors")
     with pytest.raises(ConfigError, match="not from a run's folder"):
         quorate.evaluate("copy.safetensors", "later", attach=True)
-    assert not attached_to(RUN)
+    assert not attached_to(RUN).results
 
 
 @pytest.mark.parametrize("content", ["", '{"model": ', "[]"])
-def test_a_damaged_attachment_is_named(content):
+def test_a_damaged_attachment_is_named_and_stops_nothing(content):
     evaluated("r", "later", "--attach")
     (file,) = (RUN / "evaluations").iterdir()
     file.write_text(content)
-    error = command("report", "r").exception
-    assert isinstance(error, ConfigError) and file.name in str(error)
+    evaluated("r", shutil.copytree(Path("later"), Path("again")).name, "--attach")
+    result = quorate.load("r")
+    for text in (reported(), result.report().read_text()):
+        assert file.name in text and leads(text)
+    assert leads((result.export("out") / "README.md").read_text())
 
 
 def test_evaluate_never_advises_to_train_on_the_images_that_it_has_scored():

@@ -119,7 +119,8 @@ def test_a_model_that_has_settled_is_no_worry(sites: Federation) -> None:
     finish(sites)
     text = rendered(**Stop.SETTLED.reason().facts, versions=20)
     assert (
-        f"finished, version 3: {Stop.SETTLED.words()}" in text
+        "finished, version 3" in text
+        and "settled" not in text
         and "3 of 20" not in text
         and "Who was missing" not in text
     )

@@ -175,7 +175,8 @@ def test_all_commands_and_the_card_describe_the_model_alike_and_their_advice_wor
     assert note(served.stderr) == said and said.startswith(json.loads(served.stdout.splitlines()[-1])["description"])
     assert said in on_one_line(done(f"export {model} --to {method}-export").stdout)
     card = Path(f"{method}-export/README.md").read_text().partition("## Use")[0]
-    assert description[1:] in card.replace("*", "")
+    model_alone, _, score = description.partition("; ")
+    assert model_alone[1:] in card and (score in card) == (method != "logistic")  # whose score is the card's result
     assert ("the joint model has" in card.lower()) == (method == "logistic")
     exported = note(done(f"predict {method}-export {images} --verbose --variant {shared(method)}").stderr)
     assert f"this is {exported}".startswith(description)

@@ -10,10 +10,14 @@ from quorate.orchestrator.outcome import summary
 from quorate.reports import next_steps, plain_text, run_document
 from quorate.reports.html.file import notebook_text
 from quorate.reports.html.templates import template
+from quorate.reports.screen import HEIGHT
+from quorate.schemas.scores.class_scores import ClassScores
 from quorate.use.export import model_card
 from tests.support.card_data import event, told
 
-JARGON = re.compile(r"(?i)\b(fold|constant|floor|visitor|share|quorum|zero-shot|inner block|settled)")
+JARGON = re.compile(
+    r"(?i)\b(fold|constant|floor|visitor|share|quorum|zero-shot|inner block|settled|logistic|tiny test|worth)"
+)
 SITES = ["east", "north", "south", "west"]
 MASKS = {"sites": SITES, "secure_aggregation": {"max_value": 8.0}, "rounds": {"floor": 3}}
 NOISE = {"sites": SITES, "privacy": {"epsilon": 8, "delta": 1e-5, "unit": "image"}}
@@ -50,12 +54,14 @@ def test_text_page_notebook_and_card_begin_with_the_same_plain_sentences(experim
     events = journal(experiment, EARLIER)
     report, document = report_of(events), document_of(events)
     page = template("document.html").render(document=document).partition("</header>")[0]
+    lines = plain_text.summary_lines(report, Path("elsewhere"), 80, events=events)
+    assert len(lines) <= HEIGHT
+    assert all(text in words(" ".join(lines)) for text in (*document.result, *(p.gist for p in document.points)))
     shown = [
-        "\n".join(plain_text.summary_lines(report, Path("elsewhere"), 80, events=events)),
         *(html.unescape(re.sub("<[^>]*>", "", text)) for text in (page, notebook_text(report, events, tmp_path))),
         re.sub(r"[\\*]", "", model_card.write(told(*events)).partition("## Use")[0]),
     ]
-    assert len(document.points) == 4 and not JARGON.search(" ".join(document.first_screen))
+    assert len(document.points) == 5 and not JARGON.search(" ".join(document.first_screen))
     for text in map(words, shown):
         places = [text.index(paragraph) for paragraph in document.first_screen]
         assert places == sorted(places)
@@ -70,9 +76,9 @@ def test_the_score_has_its_images_and_its_interval_and_a_small_test_is_said_firs
     assert "4 owners" in mean and "83.3 %" in mean
 
 
-def test_it_names_the_task_the_method_the_earlier_run_and_the_owners():
+def test_it_names_the_task_the_backbone_the_earlier_run_and_the_owners():
     said = answers(journal(MASKS, EARLIER))
-    assert all(fact in said["Model:"] for fact in ("2 classes", "cat, dog", "logistic", "tiny", "second"))
+    assert all(fact in said["Model:"] for fact in ("2 classes", "cat, dog", "tiny", "second"))
     assert all(fact in said["Images:"] for fact in ("240", *SITES, "not on record"))
 
 
@@ -110,17 +116,48 @@ def test_sites_that_keep_their_counts_get_none():
 @pytest.mark.parametrize(
     ("experiment", "facts"),
     [
-        (MASKS, ["are masked", "can still show"]),
+        (MASKS, ["encrypted", "can still show"]),
         (NOISE, ["noise", "epsilon 8"]),
-        ({"sites": SITES}, ["No masks or noise"]),
+        ({"sites": SITES}, ["Nothing hid"]),
     ],
 )
 def test_it_says_what_protected_the_sites(experiment, facts):
     said = answers(journal(experiment))["Protection:"]
-    assert all(fact in said for fact in ["kept its images", *facts]) and "west" not in said
+    assert all(fact in said for fact in ["kept its images", *facts]) and "west" not in said and "mask" not in said
 
 
 @pytest.mark.parametrize(("experiment", "is_named"), [(MASKS, True), (MASKS | NOISE, False)])
 def test_it_names_the_site_that_exact_sums_of_two_runs_can_expose(experiment, is_named):
     said = answers(journal(experiment, EARLIER))["Protection:"]
     assert ("west" in said) == is_named and "north" not in said
+
+
+def test_it_says_what_the_most_common_class_alone_would_score_and_which_classes_are_weak():
+    classes = [ClassScores(name="cat", images=18, recall=1.0), ClassScores(name="dog", images=6, recall=2 / 6)]
+    events = journal(MASKS)
+    report = report_of(events).model_copy(update={"classes": classes})
+    point = run_document.of_run(report, events).points[0]
+    assert "cat" in point.gist and "75.0 %" in point.gist
+    assert "dog (2 of 6)" in point.more and "cat" not in point.more
+    classes[0] = ClassScores(name="cat", images=9, recall=1.0)  # a site has kept its classes back
+    said = run_document.of_run(report.model_copy(update={"classes": classes}), events).points[0].text
+    assert "unknown" in said and "%" not in said
+
+
+@pytest.mark.parametrize("status", ["finished", "failed"])
+def test_a_pause_is_no_worry_once_the_run_has_finished(status):
+    events = journal(MASKS, event("paused", sites=["west"], reason="waiting for west"))
+    events[-1] = event("finished", version=1, status=status)
+    assert any("waiting for west" in warning for warning in report_of(events).warnings)
+    assert any("waiting for west" in worry for worry in document_of(events).worries) == (status == "failed")
+
+
+@pytest.mark.parametrize("has_updates", [True, False])
+def test_a_run_that_fails_before_its_first_version_has_no_score_and_claims_no_update_that_never_came(has_updates):
+    untrained = [event("evaluated", site, 0, accuracy=0.5, zero_shot=0.5, examples=6) for site in SITES]
+    updates = [event("accepted", "east", task="t", base=0, bytes=9)] if has_updates else []
+    events = [*journal(MASKS, *untrained, *updates, images=0)[:-1], event("finished", status="failed", reason="no")]
+    document = run_document.of_run(summary.build_report("r", events, None), events)
+    page = template("document.html").render(document=document).partition("<body>")[2]
+    assert "has failed" in page and "50.0" not in page
+    assert ("sent numbers" in page) == has_updates

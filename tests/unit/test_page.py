@@ -177,8 +177,8 @@ def test_where_no_time_passes_nothing_is_drawn_over_time(usual_page: str, usual_
 
 def test_the_top_of_the_page_says_that_updates_were_masked() -> None:
     masked = event("started", 10.0, 0, experiment={"secure_aggregation": {"max_value": 8.0}})
-    assert "Updates are masked" in page.render(told([masked])).partition("</header>")[0]
-    assert "masked" not in page.render(told(EVENTS[:1]))
+    assert "were encrypted" in page.render(told([masked])).partition("</header>")[0]
+    assert "encrypted" not in page.render(told(EVENTS[:1]))
 
 
 def test_every_section_is_there_and_the_numbers_that_matter(usual_page: str, usual_charts: set[str]) -> None:

@@ -17,7 +17,7 @@ from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.reports import run_document
 from quorate.reports._sections import Room
-from quorate.reports.attachments import Attachment
+from quorate.reports.attachments import NOTHING, Attached
 from quorate.reports.html import run_tables, templates
 from quorate.reports.html.charts import NAMED, charts
 from quorate.reports.html.confusion import matrix
@@ -39,7 +39,7 @@ def template(name: str) -> Template:
     return templates.template(name, seconds=run_tables.seconds, moment=_moment)
 
 
-def render(data: PageData, pictures: Sequence[Picture] = (), attached: Sequence[Attachment] = ()) -> str:
+def render(data: PageData, pictures: Sequence[Picture] = (), attached: Attached = NOTHING) -> str:
     """The page: the document first, and last, folded, how the rounds went. The same data give the same text."""
     report, experiment = data.timeline.report, data.started.get("experiment", {})
     room = Room(ROWS, is_wide=True)
@@ -48,7 +48,7 @@ def render(data: PageData, pictures: Sequence[Picture] = (), attached: Sequence[
     else:
         document = run_document.so_far(data.timeline, data.events, room, data.evaluated or 0)
     plots = {name: Markup(svg) for name, svg in charts(data).items()}  # safe: matplotlib escapes names
-    if report and report.headline.unstated == "near_copies":
+    if report and (report.headline.unstated == "near_copies" or run_document.has_only_untrained_scores(report)):
         plots = {name: svg for name, svg in plots.items() if name not in ("accuracy", "accuracy_of_owners")}
     return template("run.html").render(
         document=document,
@@ -73,7 +73,7 @@ def render(data: PageData, pictures: Sequence[Picture] = (), attached: Sequence[
 def _standing(run: RunTimeline) -> str:
     """How far the run has come. One whose model has settled needed no more versions."""
     if run.cause == Stop.SETTLED:
-        return f"finished, version {run.version}: {run.reason}"
+        return f"finished, version {run.version}: more training no longer changed the model"
     if run.status == "finished" and run.reason:
         return f"ended at version {run.version} of {run.versions}: {run.reason}"
     return f"{run.status}, version {run.version} of {run.versions}"

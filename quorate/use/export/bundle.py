@@ -21,7 +21,7 @@ from quorate.infra.runtime import connect_blobs
 from quorate.learning.inference import adapter_file, onnx_model
 from quorate.learning.inference.adapter_file import Adapter
 from quorate.learning.inference.classifier import Classifier, attached
-from quorate.models import _block_statistics, _export, _towers
+from quorate.models import _block_statistics, _export
 from quorate.models._export import TANH
 from quorate.models._fit import RESIZE_MODES, fit_of
 from quorate.orchestrator.storage import _lineage, run_folder
@@ -40,13 +40,12 @@ from quorate.schemas.experiment import Fit
 from quorate.schemas.messages import VISITORS
 from quorate.use import backbone_copy
 from quorate.use.client_model import CLIENTS, has_personal_models, personal_adapters
-from quorate.use.description import CONFIG, KEY, Source, describe
+from quorate.use.description import CONFIG, KEY, Source, describe, scored_model
 from quorate.use.export import _card_privacy, _self_check, decoding_copy, model_card, tuned_files
 from quorate.use.export.export_copy import copy_export
 from quorate.use.export.onnx_files import write_onnx
 from quorate.use.open_model import Opened, open_file, site_weights
 from quorate.use.result_lookup import without_own_figures
-from quorate.use.scoring.attaching import scored_model
 
 SIBLINGS = '''
 here = pathlib.Path(__file__).resolve().parent
@@ -264,7 +263,7 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
             tuned_files=tuple(tuned_files.rows(model)), has_text_side=model.text_side is not None,
             in_other_libraries=tuple(tuned_files.section(model, _shown(adapter.facts))),
             has_own_temperature=f"{PERSONAL}temperature" in adapter.tensors,
-            attached=attached, model=scored_model(opened) if attached else None,
+            attached=attached, model=scored_model(opened.adapter, opened.file, wanted) if attached.results else None,
         )  # fmt: skip
         (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
     return "\n".join(
@@ -325,7 +324,7 @@ def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str, mo
     (folder / CONFIG).write_text(json.dumps(config, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
     programs = _programs(model, arguments)
     if _export.needs_towers(model.features.backbone) and not _export.tag(adapter.facts.backbone):
-        shutil.copyfile(_towers.__file__, folder / "towers.py")
+        (folder / "towers.py").write_text(_export.towers_source(model.features.backbone), encoding="utf-8")
         programs = {name: _with_towers(program) for name, program in programs.items()}
     for name, program in programs.items():
         (folder / name).write_text(program, encoding="utf-8")

@@ -17,7 +17,7 @@ from quorate.orchestrator.storage._lineage import ancestors
 from quorate.reports import as_markdown, run_document
 from quorate.reports._sections import Room
 from quorate.reports.as_markdown import code, table, text
-from quorate.reports.attachments import Attachment, ScoredModel
+from quorate.reports.attachments import NOTHING, Attached, ScoredModel
 from quorate.reports.document import Document
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.events import ContinuedEvent, StartedEvent, first
@@ -143,7 +143,7 @@ class CardData:
     in_other_libraries: Sequence[str] = ()
     has_text_side: bool = False
     has_own_temperature: bool = False
-    attached: Sequence[Attachment] = ()
+    attached: Attached = NOTHING
     model: ScoredModel | None = None
 
     @property
@@ -170,7 +170,6 @@ def write(card: CardData) -> str:
     paragraphs = [
         *_head(card),
         *as_markdown.first_screen(document),
-        *(_which(card) if _is_joint(card) else []),
         *as_markdown.sections(urgent),
         *_use(card, has_held_out=bool(held_out)),
         *card.in_other_libraries,
@@ -202,7 +201,7 @@ def _head(card: CardData) -> Iterator[str]:
     pipeline = "image-classification" if facts.classes else "zero-shot-image-classification"
     yield f"---\nlibrary_name: open_clip\npipeline_tag: {pipeline}\ntags: [clip, federated-learning]\n---"
     yield f"# {facts.run}: {text(facts.method.name)} on {text(_backbone(card))}"
-    yield from [] if _is_joint(card) else _which(card)
+    yield from _which(card)
     if facts.group:
         yield "In the figures below, each owner used its own variant, which may be another one."
     if facts.client in personal_models.references(card.events, facts.version):
@@ -210,14 +209,12 @@ def _head(card: CardData) -> Iterator[str]:
         yield "The figures below are those of the joint model, before the owner adapted it."
 
 
-def _is_joint(card: CardData) -> bool:
-    """Whether the run's result is about the exported model. If not, the card says first which model this is."""
-    is_own = card.facts.client or card.facts.group or card.is_for_visitors
-    return not is_own and (card.description is None or card.description.is_scored)
-
-
-def _which(card: CardData) -> list[str]:
-    return [f"**This is {text(which.model)};** {text(which.score)}."] if (which := card.description) else []
+def _which(card: CardData) -> Iterator[str]:
+    """Which of the run's models this is, with its score unless the result below is about it."""
+    if which := card.description:
+        is_joint = which.is_scored and not (card.facts.client or card.facts.group or card.is_for_visitors)
+        is_in_result = is_joint or (card.model and card.attached.leading(card.model))
+        yield f"This is {text(which.model)}{'' if is_in_result else f'; {text(which.score)}'}."
 
 
 def _against_alone(card: CardData) -> Iterator[str]:

@@ -7,22 +7,14 @@ from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_ends
 from quorate.orchestrator.storage.snapshots import is_snapshot
 from quorate.reports import attachments
-from quorate.reports.attachments import Attachment, ScoredModel
+from quorate.reports.attachments import Attachment
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import StartedEvent, first
-from quorate.schemas.messages import ALL
 from quorate.schemas.scores._scored import Evaluation
 from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
+from quorate.use.description import scored_model
 from quorate.use.open_model import Opened
-
-
-def scored_model(opened: Opened) -> ScoredModel:
-    """Return which model of its run this is. Raises ConfigError."""
-    facts = opened.adapter.facts
-    whose = facts.client or facts.group or opened.wanted.group or ALL
-    sha256 = run_folder.checked_adapter(opened.file).facts.first_sha256
-    return ScoredModel(sha256=sha256, whose="" if whose == ALL else whose)
 
 
 def folder_for(opened: Opened) -> Path:
@@ -41,7 +33,8 @@ def attach(found: Evaluation | RetrievalEvaluation, opened: Opened, source: Path
     is_unseen: the user states that the model has learned from none of the images.
     """
     name = path_text(source.resolve().name)
-    attachment = Attachment(model=scored_model(opened), images=name, is_vouched_for=is_unseen, evaluation=found)
+    model = scored_model(opened.adapter, opened.file, opened.wanted)
+    attachment = Attachment(model=model, images=name, is_vouched_for=is_unseen, evaluation=found)
     attachments.save(attachment, source, run)
     said = f"attached to run {opened.run}"
     if attachment.is_unseen:
