@@ -5,8 +5,7 @@ from math import sqrt
 from statistics import fmean, stdev
 
 from quorate.schemas.from_events.comparison import Estimate
-from quorate.schemas.scores import _scored
-from quorate.schemas.scores.intervals import LEVEL
+from quorate.schemas.scores import intervals
 
 
 def mean_interval(values: Sequence[float]) -> Estimate:
@@ -20,15 +19,15 @@ def mean_interval(values: Sequence[float]) -> Estimate:
     middle, count = fmean(values), len(values)
     if count < 2:
         return Estimate(mean=middle, seeds=count)
-    half = float(stdtrit(count - 1, (1 + LEVEL) / 2)) * stdev(values) / sqrt(count)
+    half = float(stdtrit(count - 1, (1 + intervals.LEVEL) / 2)) * stdev(values) / sqrt(count)
     return Estimate(mean=middle, low=middle - half, high=middle + half, seeds=count)
 
 
-def span(score: _scored.Estimate, digits: int = 1) -> str:
+def span(score: intervals.Estimate, digits: int = 1) -> str:
     """Return the interval of a score in percent, e.g. `88.0-93.6`."""
     return f"{100 * score.low:.{digits}f}-{100 * score.high:.{digits}f}"
 
 
-def with_span(score: _scored.Estimate | None, unit: str = "", digits: int = 1) -> str:
+def with_span(score: intervals.Estimate | None, unit: str = "", digits: int = 1) -> str:
     """Return a score in percent with its interval, e.g. `91.2 (88.0-93.6)`; a dash for None."""
     return "–" if score is None else f"{100 * score.value:.1f}{unit} ({span(score, digits)})"

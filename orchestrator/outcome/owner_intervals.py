@@ -4,13 +4,14 @@ from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.measure import scores_in
 from quorate.schemas.from_events.retrieval import mean_recalls
 from quorate.schemas.scores.headline import Measure
-from quorate.schemas.scores.intervals import auc_interval, effective_size, share_of
+from quorate.schemas.scores.intervals import effective_size, share_of
 from quorate.schemas.scores.ranking import AUC_VARIANCE
 from quorate.schemas.scores.retrieval import ReportedRecalls
+from quorate.schemas.scores.tally import Tally
 
 
 def owner_interval(evaluations: Evaluations, version: int, owner: str, measure: Measure) -> tuple[float, float] | None:
-    """Return its bounds, or None without a score. That of an AUC is at least as wide as for one common label."""
+    """Return its bounds, or None without a score."""
     images, pairs = evaluations.examples.get(owner), evaluations.grouped_pairs(version, owner)
     facts = evaluations.facts.get(version, {}).get(owner, {})
     score = scores_in(facts, measure)[1]
@@ -24,6 +25,7 @@ def owner_interval(evaluations: Evaluations, version: int, owner: str, measure: 
     elif measure == "recall":
         found = mean_recalls([ReportedRecalls(**facts["recalls"])], [units]).final["mean"]
     else:
-        half = max(1.0, units / 2)
-        found = auc_interval(score, half, half, facts.get(AUC_VARIANCE, 0.0))
+        counts = evaluations.predictions.get(version, {}).get(owner)
+        parts = [(counts, pairs)] if counts else []
+        found = Tally(evaluations.classes, parts, auc_variance=facts.get(AUC_VARIANCE, 0.0)).auc_around(score, units)
     return found.low, found.high

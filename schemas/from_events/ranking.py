@@ -7,7 +7,7 @@ from statistics import fmean
 from quorate.schemas.from_events._questions import Answers
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.scores._scored import ScoresOfClass
-from quorate.schemas.scores.intervals import Estimate, auc_interval, effective_size
+from quorate.schemas.scores.intervals import Estimate, effective_size
 from quorate.schemas.scores.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC, OwnerRanking, Ranking
 from quorate.schemas.scores.tally import Tally
 
@@ -39,7 +39,9 @@ def mean_auc_at(evaluations: Evaluations, version: int) -> tuple[Estimate, float
         return auc, evaluations.zero_shot_scores(version).auc
     before = [owner.zero_shot for owner in owners.values() if owner.zero_shot is not None]
     zero_shot = fmean(before) if len(before) == len(owners) else None
-    return _without_classes(evaluations, version, owners, tally.auc_variance), zero_shot
+    value = sum(share * own.final for share, own in zip(_shares(evaluations, owners), owners.values(), strict=True))
+    units = sum(effective_size(evaluations.examples.get(o, 0), evaluations.grouped_pairs(version, o)) for o in owners)
+    return tally.auc_around(value, units), zero_shot
 
 
 def tally_at(evaluations: Evaluations, version: int) -> Tally:
@@ -70,18 +72,6 @@ def _variance(evaluations: Evaluations, version: int, owners: Collection[str]) -
     variances, sharing = (evaluations.reported(version, fact) for fact in (AUC_VARIANCE, "owners_per_group"))
     parts = [sharing.get(name, 1) * variances.get(name, 0.0) for name in owners]
     return float(sum(share**2 * part for share, part in zip(_shares(evaluations, owners), parts, strict=True)))
-
-
-def _without_classes(
-    evaluations: Evaluations, version: int, owners: dict[str, OwnerRanking], variance: float
-) -> Estimate:
-    """The mean of the owners by their numbers of test images, as if half of these had each label."""
-    shares = _shares(evaluations, owners)
-    value = sum(share * owner.final for share, owner in zip(shares, owners.values(), strict=True))
-    units = sum(
-        effective_size(evaluations.examples.get(name, 0), evaluations.grouped_pairs(version, name)) for name in owners
-    )
-    return auc_interval(min(1.0, value), max(1.0, units / 2), max(1.0, units / 2), variance)
 
 
 def _shares(evaluations: Evaluations, owners: Collection[str]) -> Sequence[float]:

@@ -12,7 +12,7 @@ from quorate.schemas.base import Frozen, Label, Name
 from quorate.schemas.scores._paired import quantile
 from quorate.schemas.scores.class_scores import Share
 
-NEAR_COPY_METRICS = SEARCHED, FOUND = "copies_searched", "near_copies"
+SEARCHED, FOUND = "copies_searched", "near_copies"
 """What an owner reports: for how many test images a near copy was sought, and how many have one."""
 
 USUAL_SHARE, USUAL_SHARE_OF_OWNER = 0.15, 0.25

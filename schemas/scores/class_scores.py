@@ -21,6 +21,7 @@ Cell = tuple[ClassNumber, ClassNumber, PositiveInt]
 Share = Annotated[float, Field(ge=0, le=1)]
 OptionalShare = Annotated[Share | None, Field(exclude_if=lambda share: share is None)]
 ImageCount = Annotated[int, Field(ge=0, le=2**53)]
+_Weighted = tuple[float, int]
 
 
 class LabelCounts(Frozen):
@@ -248,36 +249,28 @@ def pooled_histograms(predictions: Sequence[Predictions]) -> dict[int, Histogram
 
 
 def _rankings(predictions: Sequence[Predictions]) -> dict[int, dict[str, Any]]:
-    """By class, the fields of ClassScores that rank images. They come from the histograms where there are some."""
-    aucs, precisions = _aucs(predictions), _average_precisions(predictions)
-    found = {c: {"auc": aucs.get(c), "average_precision": precisions.get(c)} for c in {*aucs, *precisions}}
+    """By class, the fields of ClassScores that rank images. They come from the histograms where there are some.
+
+    Otherwise they are means over the owners: an AUC counts by its pairs of images, and a precision by its images.
+    """
+    aucs, precisions = defaultdict[int, list[_Weighted]](list), defaultdict[int, list[_Weighted]](list)
+    for one in predictions:
+        images, unknown, total = class_totals([one])[0], _unknown([one]), one.total
+        for c, value in one.auc.items():
+            aucs[c].append((value, images[c] * (total - images[c] - unknown[c])))
+        for c, label in one.labels.items():
+            precisions[c].append((label.average_precision, label.images))
+    found = {c: {"auc": _mean(aucs[c]), "average_precision": _mean(precisions[c])} for c in {*aucs, *precisions}}
     for c, histogram in pooled_histograms(predictions).items():
-        auc, error = histogram.auc() or (None, None)
         if len(predictions) > 1:
-            precision = histogram.average_precision() if c in precisions else None
+            auc, error = histogram.auc() or (None, None)
+            precision = histogram.average_precision() if precisions[c] else None
             found[c] = {"auc": auc, "auc_error": error, "average_precision": precision}
-        elif c in aucs:  # a single owner has ranked all images itself, and has kept four digits or more
+        elif aucs[c]:  # a single owner has ranked all images itself, and has kept four digits or more
             found[c]["auc_error"] = 5e-5
     return found
 
 
-def _aucs(predictions: Iterable[Predictions]) -> Mapping[int, float]:
-    """By class, the mean over owners, weighted by the number of pairs that an owner's value compares."""
-    wins, pairs = defaultdict[int, float](float), Counter[int]()
-    for one in predictions:
-        images, unknown, total = class_totals([one])[0], _unknown([one]), one.total
-        for c, auc in one.auc.items():
-            compared = images[c] * (total - images[c] - unknown[c])
-            wins[c] += auc * compared
-            pairs[c] += compared
-    return {c: wins[c] / count for c, count in pairs.items() if count}
-
-
-def _average_precisions(predictions: Iterable[Predictions]) -> Mapping[int, float]:
-    """By class, the mean over owners, weighted by their images of it."""
-    sums, images = defaultdict[int, float](float), Counter[int]()
-    for one in predictions:
-        for c, label in one.labels.items():
-            sums[c] += label.average_precision * label.images
-            images[c] += label.images
-    return {c: min(1.0, sums[c] / count) for c, count in images.items() if count}
+def _mean(parts: Sequence[_Weighted]) -> float | None:
+    total = sum(weight for _, weight in parts)
+    return min(1.0, sum(value * weight for value, weight in parts) / total) if total else None

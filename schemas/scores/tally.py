@@ -108,10 +108,14 @@ class Tally:
     @property
     def mean_auc(self) -> Estimate | None:
         """The mean AUC of several labels, as if these were independent, or wider if its variance demands that."""
-        if not (self.has_labels and (ranked := self._ranked)):
-            return None
-        sizes = (len(ranked) * harmonic_mean(side) for side in zip(*((c.own, c.others) for c in ranked), strict=True))
-        return auc_interval(fmean(c.scores.auc or 0.0 for c in ranked), next(sizes), next(sizes), self.auc_variance)
+        ranked = self._ranked if self.has_labels else []
+        return self.auc_around(fmean(c.scores.auc or 0.0 for c in ranked)) if ranked else None
+
+    def auc_around(self, value: float, units: float = 0.0) -> Estimate:
+        """A mean AUC with that interval. Without counts per class, half of so many independent images have a label."""
+        sides = [(c.own, c.others) for c in self._ranked] or [(max(1.0, units / 2),) * 2]
+        own, others = (len(sides) * harmonic_mean(side) for side in zip(*sides, strict=True))
+        return auc_interval(min(1.0, value), own, others, self.auc_variance)
 
     def average_precision(self, variance: float) -> Estimate | None:
         """The mean over the labels that have an AUC. variance: its own, which only the single images show."""

@@ -6,7 +6,7 @@ import torch
 from quorate.data._near_copies import Labelled, evenly, feature_points, near_copies, pixel_points
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy
-from quorate.schemas.scores._trust import NEAR_COPY_METRICS, CopyCounts, NearCopies
+from quorate.schemas.scores._trust import FOUND, SEARCHED, CopyCounts, NearCopies
 from quorate.workers.governance.withheld_scores import allowed_part
 
 
@@ -109,6 +109,6 @@ def test_an_alarm_needs_clearly_more_than_look_alikes_explain_in_all_or_at_one_o
 
 @pytest.mark.parametrize(("found", "may_leave"), [(0, True), (4, False), (5, True), (17, False), (20, True)])
 def test_no_count_below_min_count_leaves_a_site(found, may_leave):
-    metrics = dict(zip(NEAR_COPY_METRICS, (20.0, found), strict=True))
+    metrics = {SEARCHED: 20.0, FOUND: found}
     sent = allowed_part(ClientResult(client="a", metrics=metrics), Policy(protection="none", min_count=5))
     assert sent.metrics == (metrics if may_leave else {})
