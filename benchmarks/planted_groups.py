@@ -65,7 +65,7 @@ def experiment(
         "data": {"name": "benchmarks.planted_groups:Planted", "params": params, "partition": {"name": "by_domain"}},
         "model": {"backbone": {"name": "benchmarks.point_data:Pixels"}},
         "rounds": {"versions": versions, "clients_per_task": OWNERS, **ALL_OF_THEM},
-        "evaluate": {"every": every, "final": True, "alone": False},
+        "evaluate": {"every": every, "final": True, "alone": False, "per_class": False},  # or `fedavg` would stop
     })  # fmt: skip
 
 

@@ -26,6 +26,7 @@ from quorate.orchestrator.engine.effects.unwanted_tasks import withdraw_at_end
 from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.experiment import loader, preflight, refused_changes
 from quorate.orchestrator.experiment.loader import normalised
+from quorate.orchestrator.experiment.outside_plugins import plugin_code
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.monitoring.broadcast import Broadcast
 from quorate.orchestrator.outcome import summary
@@ -336,7 +337,16 @@ def _take_up(loop: Loop, commits: Commits, lease: Lease, outages: OutageLog, *, 
     loop.load(extended, invite_again=last is not None and (reopened or extended is not commit))
     if extended is not commit:
         loop.journal.record("extended", commit.at, commit.version, **_grown(experiment))
+    if last and (edited := _edited_plugins(loop.plan, commits)):
+        loop.journal.record("edited", commit.at, commit.version, plugin_code=edited)
     outages.record(loop.journal, commit.at, commit.version)
+
+
+def _edited_plugins(plan: Plan, commits: Commits) -> dict[str, str]:
+    """The digest of each plugin whose code is not that with which the run began."""
+    now = plugin_code(plan)
+    before = first(commits.beginning(), StartedEvent).plugin_code if now else {}
+    return {name: code for name, code in now.items() if before.get(name, code) != code}
 
 
 def _with_present_data(last: Commit, commits: Commits, experiment: Experiment) -> Commit:

@@ -3,11 +3,12 @@
 Facts have defaults, because a stored journal may lack some. Unknown facts and events are passed over.
 """
 
+import operator
 import re
 from collections.abc import Iterable, Iterator
 from typing import Any, Literal, Self
 
-from pydantic import ValidationError
+from pydantic import Field, ValidationError
 
 from quorate.schemas.base import Facts, Frozen
 from quorate.schemas.errors import ConfigError
@@ -74,11 +75,13 @@ class Ancestor(Frozen, extra="ignore"):
 
     version: the one that was taken over; null at a site, which is not told.
     owners: the clients that trained in it. Null if that is not on record; its own ancestors are then unknown too.
+    at_sites: it is known to have been no simulation.
     """
 
     run: str
     version: int | None = None
     owners: tuple[str, ...] | None = None
+    at_sites: bool = Field(default=False, exclude_if=operator.not_)
 
     def has_owner(self, name: str) -> bool:
         """Whether this client, or a client of this site, trained in the run."""
@@ -108,6 +111,11 @@ class StartedEvent(Facts):
     def with_split_numbers(self, is_split: bool) -> Self:
         """These facts, with what a later event or the report says of the sums."""
         return self.model_copy(update={"split_numbers": True}) if is_split else self
+
+    def with_edits(self, plugin_code: dict[str, str]) -> Self:
+        """These facts, with each new digest behind those that its plugin has had."""
+        edited = {name: f"{self.plugin_code.get(name, '')}+{code}" for name, code in plugin_code.items()}
+        return self.model_copy(update={"plugin_code": self.plugin_code | edited})
 
     @property
     def has_split_numbers(self) -> bool:
@@ -443,6 +451,12 @@ class RecoveredEvent(Facts):
 
     store: str = ""
     seconds: float = 0.0
+
+
+class EditedEvent(Facts):
+    """The run was resumed with other code in its plugins. plugin_code: their new digests."""
+
+    plugin_code: dict[str, str] = {}
 
 
 class FinishedEvent(Facts):

@@ -26,6 +26,7 @@ from quorate.schemas.privacy import Protection, SealedSeed
 from quorate.schemas.protocol import WIRE, Speaker
 from quorate.schemas.scores._doubt import Margins, PooledDoubt
 from quorate.schemas.scores._paired import Asked, Paired
+from quorate.schemas.scores._trust import Contradiction
 from quorate.schemas.scores.benefit import Baselines
 from quorate.schemas.scores.class_scores import ClassNumber, Predictions
 from quorate.schemas.scores.noisy import NoisyCounts
@@ -238,6 +239,7 @@ class ClientResult(Frozen):
     noisy_counts: with `evaluate.noisy_scores`, of the last version.
     visitors: by class, what the model for visitors finds at all clients of the task; only the first client has them.
     recalls: with captions. pooled_recalls: among the images of all simulated clients; only the first has them.
+    exchanges: of labels among simulated clients, at version 0; only the last result of the task has them.
     steps, training_s: if the task has a portion, the local steps that the client took, and their time.
     """
 
@@ -265,6 +267,7 @@ class ClientResult(Frozen):
     visitors: dict[ClassNumber, MixCounts] = Field(default_factory=dict, exclude_if=operator.not_)
     recalls: ReportedRecalls | None = Field(default=None, exclude_if=operator.not_)
     pooled_recalls: ReportedRecalls | None = Field(default=None, exclude_if=operator.not_)
+    exchanges: tuple[Contradiction, ...] = Field(default=(), max_length=64, exclude_if=operator.not_)
     steps: Count = Field(default=0, exclude_if=operator.not_)
     training_s: Seconds = Field(default=0.0, exclude_if=operator.not_)
 

@@ -33,7 +33,8 @@ def arm(data: str, method: str, seed: int, cache: Path) -> dict[str, float]:
             "partition": {"name": "by_domain"},
         }
         model = {"backbone": {"name": "benchmarks.point_data:Pixels"}}
-        report = icon_owners.run(asked, images, seed, versions, cache, model=model)
+        evaluate = {"every": 0, "alone": False, "per_class": False}  # or `fedavg` would stop at the permuted labels
+        report = icon_owners.run(asked, images, seed, versions, cache, model=model, evaluate=evaluate)
     return _numbers(icon_owners.numbers(report))
 
 

@@ -123,11 +123,12 @@ def earlier_run(experiment: Experiment, blobs: BlobStore | None = None) -> Earli
 def _new_sites(sites: Sequence[str], path: str | Path, facts: AdapterFacts) -> tuple[str, ...]:
     """The sites that have trained in no run that the model descends from.
 
-    A run with none of these sites tells nothing: it may have been a simulation on their images.
+    A simulation with none of these sites tells nothing, because it may have had their images.
     """
-    ancestors = map(Ancestor.model_validate, _lineage.recorded(str(path), facts))
+    ancestors = list(map(Ancestor.model_validate, _lineage.recorded(str(path), facts)))
     trained = [set(filter(ancestor.has_owner, sites)) for ancestor in ancestors]
-    return tuple(sorted(set(sites).difference(*trained))) if all(trained) else ()
+    is_known = all(own or ancestor.at_sites for own, ancestor in zip(trained, ancestors, strict=True))
+    return tuple(sorted(set(sites).difference(*trained))) if is_known else ()
 
 
 def split_of(adapter: Adapter, file: Path) -> SplitRecord | None:

@@ -19,7 +19,8 @@ from statistics import fmean
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.scores._paired import Paired, quantile
 from quorate.schemas.scores._trust import Contradiction
-from quorate.schemas.scores.class_scores import Predictions, _units
+from quorate.schemas.scores.class_scores import Predictions
+from quorate.schemas.scores.intervals import effective_size
 
 RISK = 0.01
 """The chance of a false alarm that each of the two tests allows itself."""
@@ -62,7 +63,8 @@ class Matrix:
             if count and max(true, taken) < classes:
                 self.rows[true][taken] += count
         self.weights = {
-            c: _units(row.total(), predictions.grouped_pairs.get(c, 0)) / row.total() for c, row in self.rows.items()
+            c: effective_size(row.total(), predictions.grouped_pairs.get(c, 0)) / row.total()
+            for c, row in self.rows.items()
         }
         self.cycles = self._cycles()
 
@@ -89,8 +91,10 @@ class Matrix:
 
 
 def contradictions(evaluations: Evaluations, version: int) -> tuple[Contradiction, ...]:
-    """The contradictions that the scores of a version show."""
-    return _among(evaluations, version, *_matrices(evaluations, version))
+    """The contradictions that the features have shown at version 0, or else those that a version's scores show."""
+    reported = (facts.get("exchanges", ()) for facts in evaluations.facts.get(0, {}).values())
+    by_features = tuple(Contradiction.model_validate(found) for own in reported for found in own)
+    return by_features or _among(evaluations, version, *_matrices(evaluations, version))
 
 
 def exchanges(evaluations: Evaluations, version: int, trained: Collection[str]) -> list[Contradiction]:
@@ -196,7 +200,7 @@ def _by_own_models(evaluations: Evaluations, version: int, joint: Mapping[str, M
     z, names, opposed = quantile(RISK, len(pairs)), evaluations.classes, []
     for owner in sorted(pairs.keys() & joint.keys()):
         counts = [joint[owner].rows.get(c, Counter()).total() for c in range(len(names))]
-        images = _units(sum(counts), evaluations.grouped_pairs(version, owner))
+        images = effective_size(sum(counts), evaluations.grouped_pairs(version, owner))
         rarest = min(counts, default=0) / max(1, sum(counts))
         if images and pairs[owner].before < rarest - z * sqrt(rarest * (1 - rarest) / images):
             opposed.append(owner)

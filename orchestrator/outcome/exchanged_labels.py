@@ -1,9 +1,10 @@
 """Fails a run whose one model has learned from owners that have exchanged labels.
 
-It reads only the scores that the owners have sent anyway. A site that adds noise sends none that could show it.
+A simulation compares the owners' features at version 0 (`modes/exchanged_labels`). Sites cannot, so the last version's
+scores are checked too. These have left anyway. A site that adds noise sends none that could show an exchange.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from quorate.infra.terminal.formatting import listed
 from quorate.learning.method import Method
@@ -27,8 +28,13 @@ def refuse_exchanges(method: Method, commits: Commits, pending: Iterable[Event])
     trained = [owner for owner in evaluations.clients if owner in senders or (senders and method.traits.pools)]
     version = max((event.version for event in events if event.event == "closed"), default=0)
     if found := exchanges(evaluations, version, trained):
-        hint = "compare a few of these images and correct the labels; if both sides are right, use the method licfl"
-        raise LabelsExchanged("; ".join(map(_cause, found[:MOST_NAMED])), hint=hint)
+        raise exchange_error(found)
+
+
+def exchange_error(found: Sequence[Contradiction]) -> LabelsExchanged:
+    """Return the error that names the owners and the labels."""
+    hint = "compare a few of these images and correct the labels; if both sides are right, use the method licfl"
+    return LabelsExchanged("; ".join(map(_cause, found[:MOST_NAMED])), hint=hint)
 
 
 def _cause(found: Contradiction) -> str:

@@ -24,9 +24,11 @@ from quorate.schemas.run_records import Event
 
 def lineage(run: str, version: int | None, events: Sequence[Event]) -> list[Ancestor]:
     """A run itself and then its ancestors. A site's own copy of a run does not name the other owners."""
-    is_whole = events and not first(events, StartedEvent).site
+    started = first(events, StartedEvent)
+    is_whole = events and not started.site
     owners = tuple(sorted(Evaluations(events).clients)) if is_whole else None
-    return [Ancestor(run=run, version=version, owners=owners), *ancestors(events)]
+    at_sites = bool(is_whole and started.experiment.get("sites"))
+    return [Ancestor(run=run, version=version, owners=owners, at_sites=at_sites), *ancestors(events)]
 
 
 def ancestors(events: Sequence[Event]) -> list[Ancestor]:

@@ -37,6 +37,7 @@ def adapt_and_export(
 
     on_stage: is told what begins. keep: as in `adapt`.
     """
+    parent.require_scored()
     adapted = adapt(parent, images, choices, on_stage, keep)
     on_stage("writing and checking the adapted model")
     adapted_export.write(adapted, to)

@@ -61,6 +61,7 @@ from quorate.schemas.scores.untested import Gaps, SiteTest, Untested
 from quorate.schemas.splits import EarlierRun
 from quorate.workers.execution.site import shared_domains
 from quorate.workers.governance import _announcement, _exposure, refusals
+from quorate.workers.governance.rare_images import without_rare_images
 from quorate.workers.governance.summary import class_warnings, policy_lines, policy_rules
 from quorate.workers.privacy.weak_units import Promise, WeakUnits
 
@@ -238,6 +239,8 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         owners = Splitter(site.data, 0, "site").first_owners(images)
         findings.warnings += data_warnings(images, owners, REPLACED)
         findings.urgent |= {str(own) for own in data_findings(images, owners) if own.kind == "groups as classes"}
+        if site.policy.level == "masks":
+            owners = _usable_with_masks(owners, site.policy, findings)
         findings.warnings += untested_at_site(site, images, owners)
         _check_images(owners, findings, status, decoded=site.data.params.get("on_unreadable") == "skip")
         findings.summary += _notes_on_labels(images)
@@ -255,6 +258,20 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         is_masked = bool(site.policy.needs_masks or site.key_holder)
         refused = refusals.of_counts(site.policy, (owners.clients | owners.held_out).values(), masked=is_masked)
         findings.warnings += (refusal.message for refusal in refused)
+
+
+def _usable_with_masks(owners: Owners, policy: Policy, findings: Findings) -> Owners:
+    """Return the owners as a run would have them, and warn of what stays out. Raises ConfigError if that is all."""
+    left, hidden = without_rare_images(owners, policy)
+    rule = f"at the level masks, a class or a part of the split needs {policy.smallest_count} patients or images"
+    if not left.clients or (owners.classes and not left.classes):
+        raise ConfigError(f"no run can train at this site: {rule}", hint="add images")
+    if count := owners.image_count - left.image_count:
+        classes = f", with all of {listed(hidden)}" if hidden else ""
+        warning = f"about {counted(count, 'image')} will stay out of each run{classes}: {rule}"
+        findings.warnings.append(warning)
+        findings.urgent.add(warning)
+    return left
 
 
 def _what_sums_show(policy: Policy, owners: Owners) -> Iterator[str]:

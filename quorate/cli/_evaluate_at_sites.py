@@ -21,10 +21,10 @@ from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.reports import as_text, evaluation_document
 from quorate.schemas.advice import Command, Flag
-from quorate.schemas.errors import ConfigError, RunFailed
+from quorate.schemas.errors import ConfigError, ModelNotChosen, RunFailed
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import VISITORS
-from quorate.use.description import Source, describe
+from quorate.schemas.messages import ALL, VISITORS
+from quorate.use.description import Source, describe, missing_choice
 from quorate.use.scoring.at_sites import experiment_for, scores_of
 
 
@@ -32,17 +32,10 @@ def ask_sites(
     wanted: Wanted, sites: Sequence[str], overrides: Sequence[str], page: Path | None, *, as_json: bool
 ) -> bool:
     """Whether all sites have sent scores. Raises ConfigError, RunFailed."""
-    if wanted.group not in (None, VISITORS):
-        raise ConfigError(f"with --at, --variant can only be {VISITORS}")
+    if wanted.group not in (None, ALL, VISITORS):
+        raise ConfigError(f"with --at, --variant can only be {ALL} or {VISITORS}")
     experiment = experiment_for(wanted, sites, overrides)
-    file = Path(str(experiment.start_from))
-    adapter = starting_model.read(file)
-    if VISITORS in by_group(adapter) or (wanted.group == VISITORS and adapter.facts.has_visitors):
-        adapter = of_group(adapter, VISITORS)
-    if description := describe(adapter, Source.of(file, adapter.facts.version, wanted)):
-        formatting.print_note(description)
-    if adapter.facts.has_visitors:
-        formatting.print_note("this model is for the owners that trained it; for a new owner, add --variant visitors")
+    _announce_model(Path(str(experiment.start_from)), wanted)
     result = Result(_run(experiment, quiet=as_json))
     if result.details.status != "finished":
         raise RunFailed(result.details.reason or f"run {result.name} was {result.details.status}")
@@ -56,6 +49,27 @@ def ask_sites(
     if page:
         click.echo(f"wrote {formatting.path_text(result.report(page))}", err=as_json)
     return not found.without_scores
+
+
+def _announce_model(file: Path, wanted: Wanted) -> None:
+    """Say which model the sites get. Raises ModelNotChosen if its run was scored with others, and it is not named."""
+    adapter = starting_model.read(file)
+    has_variants = VISITORS in by_group(adapter)
+    if has_variants and wanted.group == ALL:
+        raise ConfigError("sites can only score this run's model for visitors", hint=f"write --variant {VISITORS}")
+    if has_variants or (wanted.group == VISITORS and adapter.facts.has_visitors):
+        adapter = of_group(adapter, VISITORS)
+    source = Source.of(file, adapter.facts.version, wanted)
+    description = describe(adapter, source)
+    if error := missing_choice(adapter, source, description):
+        hint = (
+            f"to score it anyway, add --variant {adapter.facts.group or ALL}; each owner can score its own at its site"
+        )
+        raise ModelNotChosen(error.message, hint=hint)
+    if description:
+        formatting.print_note(description)
+    if adapter.facts.has_visitors:
+        formatting.print_note("this model is for the owners that trained it; for a new owner, add --variant visitors")
 
 
 def _run(experiment: Experiment, *, quiet: bool) -> Path:

@@ -40,7 +40,7 @@ _OWN_TESTS = "Each run is scored on its own test images. They differ if the site
     metavar="METHOD",
     help="Run the EXPERIMENT with this method: a name, or '{name: fedprox, params: {mu: 0.1}}'. Repeat it for each.",
 )
-@click.option("--seeds", metavar="SEEDS", help="With --method: how many, or which: 0..4, or 0,3,7.  [default: 3]")
+@click.option("--seeds", metavar="SEEDS", help="With --method: which seeds, as in 0..4, or 0,3,7.  [default: 0..2]")
 @SET
 @click.option(
     "--to", type=FILE, metavar="FOLDER", help="Write the table as CSV and LaTeX, and the curves as PNG and PDF."
@@ -104,8 +104,10 @@ def _run_methods(
         from quorate.orchestrator.launching import trials  # noqa: PLC0415
 
     logs.setup("error")  # the journal has the warnings of a worker in this process
-    listed = parse_seeds(str(trials.SEEDS) if seeds is None else seeds)
-    chosen = range(listed[0]) if seeds is None or seeds.strip().isdecimal() else listed
+    chosen = range(trials.SEEDS) if seeds is None else parse_seeds(seeds)
+    if seeds and seeds.strip().isdecimal() and (number := chosen[0]):
+        hint = f"write 0..{number - 1} for so many seeds, or {number}..{number} for that seed"
+        raise ConfigError(f"--seeds {number} could be a count or a seed", hint=hint)
     choices = [parse(text, f"--method {text[:80]!r}")[0] if text.startswith("{") else text for text in methods]
     planned = trials.plan_trials(read_document(path, overrides), path.absolute().parent, choices, chosen)
     if to:

@@ -48,7 +48,7 @@ UNREADABLE_HINT = "repair the file, or leave such files out: data.params.on_unre
 
 _PER_IMAGE = (
     "domains", "clients", "parts", "groups", "texts", "unknown", "names", "contents", "stamps", "copies", "corrected",
-    "selection",
+    "selection", "near_copies",
 )  # fmt: skip
 
 
@@ -71,6 +71,7 @@ class Images:
     names: the original name of each file, if the data set is not in their order.
     contents, stamps: a hash of each file, and a sign of its last change. Empty until `image_contents` adds them.
     copies: a key for each image, which is the same for copies of one picture. Empty until `image_copies` adds them.
+    near_copies: the same for sets of near copies, if the sides of the images are fixed. Otherwise `copies` has these.
     is_val_added: the data give a split, but Quorate chose its validation images.
     is_pinned: results on these images are stored or published, so they are divided as they were then: copies do not
     count, and groups only in the stratified split of each client.
@@ -97,6 +98,7 @@ class Images:
     contents: tuple[str, ...] = ()
     stamps: tuple[str, ...] = ()
     copies: tuple[str, ...] = ()
+    near_copies: tuple[str, ...] = ()
     is_val_added: bool = False
     is_pinned: bool = False
     warnings: tuple[str, ...] = ()

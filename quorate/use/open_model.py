@@ -245,8 +245,8 @@ def _notes(model: Classifier, source: Source) -> Iterator[str]:
             needs = ""
         elif _has_outline_at_site(model, source):
             needs = (
-                f"{FEWEST_DISTANCES} validation images or patients at this site; the coordinator counts those of all "
-                "sites, so ask it for an export"
+                f"{FEWEST_DISTANCES} validation or test images or patients at this site; the coordinator counts those "
+                "of all sites, so ask it for an export"
             )
         elif facts.client:
             needs = (

@@ -15,6 +15,7 @@ class ReportedDoubt:
     """The sums of all training clients at one version.
 
     _left_out: the clients that are absent or withhold their margins, if an error rate is asked for.
+    _flag_uses_test: a site's own copy has too few validation images, so its test images help to set the flag.
     """
 
     def __init__(self, evaluations: Evaluations, version: int) -> None:
@@ -25,11 +26,10 @@ class ReportedDoubt:
         asked = evaluations.clients if evaluations.spec.get("error_rate") else {}
         self._left_out = tuple(sorted(asked.keys() - margins.keys()))
         measured = [sums for sums in self._sums if sums.distances]
-        self._first_unfamiliar = _doubt.first_unfamiliar_bin(
-            _doubt.added(sums.distances for sums in measured),
-            grouped_pairs=sum(sums.validation.grouped_pairs for sums in measured),
-            repeats=sum(sums.repeats for sums in measured),
-        )
+        self._first_unfamiliar = _first_unfamiliar(measured)
+        self._flag_uses_test = self._first_unfamiliar is None and evaluations.early_start.is_own_copy
+        if self._flag_uses_test:
+            self._first_unfamiliar = _first_unfamiliar([*measured, *map(_test_as_validation, measured)])
 
     def for_model(self, error_rate: float | None = None) -> Doubt | None:
         """What the adapter file keeps; None if nobody has reported sums, and no error rate is asked for.
@@ -84,7 +84,7 @@ class ReportedDoubt:
 
     def _unfamiliar_share(self) -> float | None:
         distances = _doubt.added(sums.test_distances for sums in self._sums)
-        if self._first_unfamiliar is None or not (images := sum(distances.values())):
+        if self._first_unfamiliar is None or self._flag_uses_test or not (images := sum(distances.values())):
             return None
         return _doubt.count_from(distances, self._first_unfamiliar) / images
 
@@ -97,3 +97,17 @@ class ReportedDoubt:
             owner: Answered(images=m.answered(), answered=m.answered(first), wrong=_doubt.count_from(m.wrong, first))
             for owner, m in self._margins.items()
         }
+
+
+def _first_unfamiliar(measured: list[PooledDoubt]) -> int | None:
+    return _doubt.first_unfamiliar_bin(
+        _doubt.added(sums.distances for sums in measured),
+        grouped_pairs=sum(sums.validation.grouped_pairs for sums in measured),
+        repeats=sum(sums.repeats for sums in measured),
+    )
+
+
+def _test_as_validation(sums: PooledDoubt) -> PooledDoubt:
+    """The repeats of test images are unknown, but they are at most as many as their pairs."""
+    repeats = min(sums.test.grouped_pairs, sums.test.images)
+    return sums.model_copy(update={"validation": sums.test, "distances": sums.test_distances, "repeats": repeats})

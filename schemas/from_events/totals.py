@@ -66,12 +66,11 @@ class Totals:
                 self.bytes_key_holder += facts.key_holder_bytes
                 self.used += facts.counted - len(facts.replaced)
                 self.lags.update(facts.lags)
-                for client, weight in facts.weights.items():
-                    self.weights[client] += weight
-                    if self.evaluations.early_start.first_version:
-                        self.weights_anew[client] += weight
+                self._add_weights(facts)
             case kinds.StartedEvent():
                 self.started, self.started_at = facts, event.at
+            case kinds.EditedEvent():
+                self.started = self.started.with_edits(facts.plugin_code)
             case kinds.DescribedEvent():
                 self.described, self.adapters = facts, dict(facts.adapters)
                 self.levels = dict(facts.levels)
@@ -83,6 +82,12 @@ class Totals:
             case kinds.FinishedEvent():
                 self.finished, self.version = facts, event.version
         return facts
+
+    def _add_weights(self, closed: kinds.ClosedEvent) -> None:
+        for client, weight in closed.weights.items():
+            self.weights[client] += weight
+            if self.evaluations.early_start.first_version:
+                self.weights_anew[client] += weight
 
     @property
     def wasted_share(self) -> float:

@@ -4,6 +4,7 @@ import csv
 import json
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import yaml
@@ -11,6 +12,7 @@ from PIL import Image
 
 import quorate
 from quorate.infra import settings
+from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.experiment.preflight import read_owners
 from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.storage.journal import read_journal
@@ -197,9 +199,34 @@ def test_runs_of_an_edited_plugin_are_not_averaged(plugin):
     )
 
 
+@pytest.mark.slow
+def test_a_run_whose_plugin_was_edited_before_it_resumed_is_not_averaged(plugin, monkeypatch):
+    def interrupted(name, seed, then):
+        with monkeypatch.context() as patch:
+            patch.setattr(Loop, "run_to_end", Mock(side_effect=KeyboardInterrupt))
+            with pytest.raises(KeyboardInterrupt):
+                quorate.run(EXPERIMENT, method=plugin(), name=name, seed=seed, verbose=False)
+        plugin(then)
+        assert command("run", "--resume", name).exit_code == 0
+
+    quorate.run(EXPERIMENT, method=plugin(), name="whole", verbose=False)
+    interrupted("same", 1, PLUGIN)
+    interrupted("edited", 2, PLUGIN.replace("return 1 *", "return -1 *"))
+    found = quorate.compare(["whole", "same", "edited"])
+    assert [row["seeds"] for row in found.groups] == [2, 1]
+    assert any("my_method:Mine" in note for note in found.notes)
+    assert command("audit", "edited").exit_code == 0
+
+
+def test_a_bare_number_of_seeds_is_refused_with_both_of_its_meanings():
+    error = command("compare", "study.yaml", "--method", "fedavg", "--seeds", "3").exception
+    assert isinstance(error, ConfigError) and "0..2" in error.hint and "3..3" in error.hint
+    assert not Path("runs").exists()
+
+
 def test_the_command_runs_the_methods_and_prints_their_difference():
     done = command(
-        "compare", "study.yaml", "--method", "fedavg", "--method", "{name: zero_shot}", "--seeds", "1", "--json"
+        "compare", "study.yaml", "--method", "fedavg", "--method", "{name: zero_shot}", "--seeds", "0", "--json"
     )
     assert done.exit_code == 0, done.exception
     found = json.loads(done.stdout)
@@ -271,5 +298,5 @@ def test_a_recall_among_each_owner_s_images_is_not_set_against_one_among_all():
 
 
 def test_a_folder_that_cannot_be_made_is_refused_before_the_first_run(launched):
-    error = command("compare", "study.yaml", "--method", "fedavg", "--seeds", "1", "--to", "study.yaml/x").exception
+    error = command("compare", "study.yaml", "--method", "fedavg", "--seeds", "0", "--to", "study.yaml/x").exception
     assert isinstance(error, ConfigError) and "study.yaml/x" in str(error) and not launched

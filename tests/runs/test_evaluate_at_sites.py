@@ -17,7 +17,7 @@ from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.service.spool import Service, Spool
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.schemas.errors import PluginError, RunFailed
+from quorate.schemas.errors import ModelNotChosen, PluginError, RunFailed
 from quorate.schemas.experiment import Experiment
 from quorate.use.scoring.at_sites import experiment_for, scores_of
 from quorate.workers.governance.approvals import Approvals
@@ -210,6 +210,21 @@ def test_sites_score_the_model_with_inner_blocks_or_that_for_visitors(mini, conn
         assert sent["owners"]["south"]["accuracy"]["value"] == pytest.approx(own.accuracy)
         found[own.model] = "inner_blocks" in read_metadata(Path("runs", sent["run"], "adapter.safetensors"))
     assert found == {"inner@1": True, "inner@1 (visitors)": False}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("method", "shared"), [("pfedmac", "all"), ("licfl", "visitors")])
+def test_evaluate_at_adapt_and_label_take_a_model_that_was_not_scored_only_if_it_is_named(method, shared, connect):
+    connect()
+    data = {"params": {"root": "north/images"}, "partition": {"name": "iid", "params": {"clients": 4}}}
+    chosen = {"name": method, "params": {"cohorts": 2} if method == "licfl" else {"outer_steps": 2}}
+    asked = {"data": data, "model": "tiny", "method": chosen, "rounds": {"versions": 4}, "evaluate": {"alone": False}}
+    quorate.run(asked, name="own", verbose=False)
+    for line in ("evaluate own --at south", "adapt own south/images --to new", "label south --model own --next b.csv"):
+        error = command(*line.split()).exception
+        assert isinstance(error, ModelNotChosen) and f"--variant {shared}" in error.hint, line
+    assert not Path("new").exists() and not Path("b.csv").exists()
+    assert ask("own", "--json", "--variant", shared)["owners"].keys() == {"north", "south"}
 
 
 def test_an_adapter_does_not_import_a_plugin_by_itself(trained):

@@ -1,10 +1,12 @@
 """A run fails if its one model has learned from owners that have exchanged two labels."""
 
+import json
 from pathlib import Path
 
 import pytest
 
 import quorate
+from tests.support.label_check import as_at_sites
 from tests.support.site_federation import TOY, command
 from tests.support.toys import paint
 
@@ -23,24 +25,33 @@ def _folder(tmp_path, monkeypatch):
         file.rename(folder / file.name)
 
 
-def run(method, **data):
+def run(method, per_class=True, **data):
     asked = {"data": {"params": {"root": "images"}, "partition": "by_domain", **data}, "model": TOY, "method": method}
-    return quorate.run(asked, name="r", rounds={"versions": 4}, verbose=False)
+    return quorate.run(asked, name="r", rounds={"versions": 4}, evaluate={"per_class": per_class}, verbose=False)
 
 
-def test_the_run_fails_with_the_owners_and_the_labels_and_passes_its_audit():
+@pytest.mark.parametrize("has_features", [True, False])
+def test_the_run_fails_with_the_owners_and_the_labels_and_passes_its_audit(has_features, monkeypatch):
+    if not has_features:
+        as_at_sites(monkeypatch)
     with pytest.raises(quorate.RunFailed) as caught:
         run("logistic")
     assert caught.value.code == "labels_exchanged"
     assert all(name in caught.value.message for name in ("west", "north, south", "amber", "blue"))
     assert "green" not in caught.value.message
     assert command("audit", "r").exit_code == 0
+    report = json.loads(Path("runs/r/report.json").read_text())
+    assert (report["version"] == 0) == has_features and report["trust"]["contradictions"][0]["fewer"] == ["west"]
     assert caught.value.message[:40] in command("predict", "r", "images/west/blue", "--plugin", TOY).stderr
 
 
 @pytest.mark.parametrize("method", ["licfl", "pfedmac"])
 def test_a_method_with_a_model_for_each_owner_finishes(method):
     assert run(method).details.status == "finished"
+
+
+def test_a_baseline_on_such_data_runs_without_scores_per_class():
+    assert run("fedavg", per_class=False).details.status == "finished"
 
 
 def test_an_owner_that_only_tests_stops_nothing():

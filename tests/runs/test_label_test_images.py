@@ -102,16 +102,25 @@ def test_python_draws_the_same_images_until_they_have_answers():
     assert images == quorate.next_images(ARCHIVE, test=12)
     quorate.next_images(ARCHIVE, answers={path: truth(path) for path in images})
     assert Counter(row["selection"] for row in rows_of(TABLE)) == {"test": 12}
-    with pytest.raises(DataError, match=r"test=8\b"):
-        quorate.next_images(ARCHIVE, test=9)
+    with pytest.warns(UserWarning, match="8 of 200"):
+        rest = quorate.next_images(ARCHIVE, test=200)
+    assert len(rest) == 8
+    quorate.next_images(ARCHIVE, answers={path: truth(path) for path in rest})
+    with pytest.raises(DataError, match="half"):
+        quorate.next_images(ARCHIVE, test=1)
     with pytest.raises(ConfigError, match="test"):
         quorate.next_images(ARCHIVE, test=0)
 
 
-@pytest.mark.parametrize("options", ["--test 21 --no-browser", "--test 5 --answers batch.csv"])
-def test_a_wrong_request_is_one_line(options):
+def test_a_request_for_more_images_than_are_left_gets_those_and_says_so():
     draw(ARCHIVE, *names(40))
-    done = command("label", "archive", "--classes", "amber,blue", "--backbone", "tiny", *options.split())
+    assert "20 of 300" in said("label archive --classes amber,blue --backbone tiny --test 300 --next batch.csv")
+    assert len(rows_of(Path("batch.csv"))) == 20
+
+
+def test_a_wrong_request_is_one_line():
+    draw(ARCHIVE, *names(40))
+    done = command("label", "archive", "--classes", "amber,blue", "--test", "5", "--answers", "batch.csv")
     assert done.exception.exit_code == 2 and "--test" in str(done.exception)
 
 

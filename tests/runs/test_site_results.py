@@ -6,6 +6,7 @@ import shutil
 from pathlib import Path
 
 import pytest
+from PIL import Image
 
 import quorate
 from quorate.orchestrator.storage import run_folder
@@ -108,9 +109,20 @@ def test_a_site_knows_its_own_scores_also_those_that_it_withheld_and_nobody_else
 
 
 @pytest.mark.slow
-def test_a_small_site_is_told_that_the_coordinators_model_has_the_flag_that_its_copy_lacks(tmp_path, monkeypatch):
+def test_the_copy_of_a_site_with_nine_validation_images_flags_unfamiliar_images(tmp_path, monkeypatch):
     for site, domain in DOMAINS.items():
         paint(tmp_path / site / "images", domains=(domain,), per_class=15)
+    Federation(tmp_path).run(method={"name": "logistic"}, use_all_labels=False)
+    monkeypatch.chdir(tmp_path / "north")
+    Image.new("RGB", (16, 16)).save("black.png")
+    (black,) = json.loads(command("predict", "r", "black.png", "--plugin", TOY, "--json").stdout)["images"]
+    assert black["unfamiliar"] is True and predicted("r")["images"][0]["unfamiliar"] is False
+
+
+@pytest.mark.slow
+def test_a_tiny_site_is_told_that_the_coordinators_model_has_the_flag_that_its_copy_lacks(tmp_path, monkeypatch):
+    for site, domain in DOMAINS.items():
+        paint(tmp_path / site / "images", domains=(domain,), per_class=5 if site == "north" else 30)
     outcome = Federation(tmp_path).run(method={"name": "logistic"}, use_all_labels=False)
     monkeypatch.chdir(tmp_path / "north")
     assert predicted(saved(outcome, tmp_path / "runs"))["images"][0]["unfamiliar"] is not None

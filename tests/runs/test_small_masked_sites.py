@@ -1,14 +1,17 @@
 """Three sites at the level `masks` with one batch of 40 labels each, which is too little for a test."""
 
 import re
+from pathlib import Path
 
 import pytest
+import yaml
 
 from quorate.reports import run_document
 from quorate.schemas.experiment import Data
 from tests.support.chosen_images import Row, labelled
 from tests.support.hospitals import BACKBONE, SITES, Federation, federated
 from tests.support.masked_sites import enrolled
+from tests.support.site_federation import command
 
 CLASSES = ("basophil", "eosinophil", "lymphocyte", "monocyte", "neutrophil")
 COUNTS = {"east": (1, 3, 10, 15, 11), "north": (0, 17, 3, 2, 18), "south": (0, 3, 14, 4, 19)}
@@ -47,3 +50,16 @@ def test_images_for_the_test_count_also_if_their_site_cannot_learn_their_class(t
         settings[site]["data"] = Data(name="csv", params={"file": str(labelled(tmp_path / "a" / site, rows))})
     outcome = Federation(tmp_path, tmp_path / "a", settings=settings).run(federated(secure_aggregation=True))
     assert outcome.report.headline.images == 18
+
+
+def test_the_check_of_a_site_names_the_classes_that_stay_out_and_does_not_count_them(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    table = labelled(tmp_path / "north", one_batch("north"))
+    said = {}
+    for level in ("masks", "none"):
+        site = {"data": {"name": "csv", "params": {"file": str(table)}}, "policy": {"protection": level}}
+        Path("site.yaml").write_text(yaml.safe_dump(site))
+        said[level] = command("check", "site.yaml").output.splitlines()
+    (warning,) = (line for line in said["masks"] if "lymphocyte" in line)
+    assert "stay out" in warning and "monocyte" in warning and "neutrophil" not in warning
+    assert not any("stay out" in line for line in said["none"])

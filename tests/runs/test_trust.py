@@ -21,6 +21,7 @@ from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.use.export import model_card
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.scoring import _copy_search
+from tests.support.label_check import as_at_sites
 from tests.support.site_federation import TOY, Federation, command
 from tests.support.toys import paint
 
@@ -151,7 +152,8 @@ def test_a_search_that_is_late_stops_encoding_the_other_owners(monkeypatch):
     assert [call.args[1] for call in resources.encode.call_args_list] == [owners[:2]]
 
 
-def test_the_largest_owner_is_named_and_personal_models_do_not_hide_the_joint_one():
+def test_the_largest_owner_is_named_and_personal_models_do_not_hide_the_joint_one(monkeypatch):
+    as_at_sites(monkeypatch)
     for seed, (owner, count) in enumerate((("big", 160), ("north", 40), ("south", 40))):
         random = np.random.default_rng(seed)
         for name, colour in zip(

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+import quorate
 from quorate.orchestrator.experiment.starting_model import earlier_run
 from quorate.orchestrator.storage import run_folder
 from tests.support.site_federation import Federation
@@ -49,7 +50,13 @@ def test_only_a_site_that_has_trained_the_earlier_model_needs_a_record_of_it(tmp
     assert not any("not on record" in warning for warning in second.report.warnings)
     folder = run_folder.save(second, experiment(sites=BOTH, start_from=str(first)))
     assert earlier_run(experiment(sites=(*BOTH, "west"), start_from=str(folder))).new_sites == ("west",)
-    assert not earlier_run(experiment(sites=("east", "west"), start_from=str(folder))).new_sites
+    assert earlier_run(experiment(sites=("east", "west"), start_from=str(folder))).new_sites == ("east", "west")
     (tmp_path / "south/private/.splits/second.json").unlink()
     (said,) = (w for w in federation.run("third", start_from=str(folder)).report.warnings if "not on record" in w)
     assert "south" in said
+
+
+def test_no_site_is_known_to_be_new_to_the_model_of_a_simulation(tmp_path):
+    data = {"params": {"root": str(paint(tmp_path / "images"))}}
+    result = quorate.run({"data": data, "model": "tiny", "method": "zero_shot"}, name="pooled", verbose=False)
+    assert not earlier_run(experiment(sites=("east", "west"), start_from=str(result.folder))).new_sites

@@ -84,11 +84,11 @@ def test_a_stored_run_keeps_its_test_images():
 
 
 @pytest.mark.parametrize("has_namesake", [False, True])
-def test_a_site_leaves_out_copies_but_no_look_alikes_of_training_images_and_tells_only_their_number(
+def test_a_site_leaves_out_copies_and_near_copies_of_training_images_and_tells_only_their_number(
     tmp_path, has_namesake
 ):
     film(tmp_path / "images/train", range(8), frames=range(4))
-    film(tmp_path / "images/test", range(6, 8), frames=[4])
+    film(tmp_path / "images/test", range(6, 10), frames=[4])
     for file in film(tmp_path / "images/test", range(4), frames=[0]):
         with Image.open(file) as image:
             image.save(file, compress_level=0)
@@ -100,10 +100,10 @@ def test_a_site_leaves_out_copies_but_no_look_alikes_of_training_images_and_tell
     if has_namesake:
         records.write("run", records.read("run").model_copy(update={"seen": {}}))
     record, changes = RunData(setting, "run", tmp_path / "one", site).begin()
-    assert record is None and changes.model_dump() == {"new": 0, "not_tested": 4, "is_complete": True}
+    assert record is None and changes.model_dump() == {"new": 0, "not_tested": 6, "is_complete": True}
     found = sides(RunData(setting, "run", tmp_path / "other", site).owners()[0])
     tested = {path.stem.split("_")[0]: part for path, part in found.items() if path.parts[-3] == "test"}
-    assert tested == {"6": "test", "7": "test"}
+    assert tested == {"8": "test", "9": "test"}
 
 
 def test_the_frames_of_a_scene_are_on_one_side_and_stay_there_in_the_next_run(tmp_path):
@@ -159,14 +159,27 @@ def test_a_small_class_of_similar_cells_is_no_set_of_near_copies(tmp_path):
     assert len(set(with_near_copies(images, tmp_path, {}).copies)) == 52
 
 
-def test_a_chosen_image_trains_although_it_looks_like_a_test_image(tmp_path):
-    film(tmp_path / "images", range(16))
+def test_a_chosen_image_trains_and_its_near_copy_leaves_the_test(tmp_path):
+    scenes = film(tmp_path / "images", [*range(13), 14, 15])  # 13 looks like one of the first by chance
     splitter = Splitter(Data(params={"root": str(tmp_path / "images")}), 0)
     images = read_images(splitter.data, tmp_path)
-    selection = tuple("active" if i % 4 else "test" for i in range(len(images)))
+    selection = tuple("active" if i % 4 and scenes[path] < 12 else "test" for i, path in enumerate(images.paths))
     images = splitter.with_copies(replace(images, selection=selection), tmp_path)
-    found = sides(later_task(splitter, images))
-    assert [found.get(path) for path in images.paths] == ["test" if own == "test" else "train" for own in selection]
+    owners = later_task(splitter, images)
+    chosen = {path for path, own in zip(images.paths, selection, strict=True) if own == "active"}
+    assert sides(owners) == dict.fromkeys(chosen, "train") | {path: "test" for path in scenes if scenes[path] >= 12}
+    assert owners.not_tested == 24 == splitter.first_owners(images).not_tested
+
+
+def test_the_near_copies_in_a_table_of_labels_share_a_fold(tmp_path):
+    scenes = film(tmp_path / "images", range(16))
+    splitter = Splitter(Data(params={"root": str(tmp_path / "images")}), 0, uses_all_labels=True)
+    images = read_images(splitter.data, tmp_path)
+    selection = tuple("active" if i % 4 else "random" for i in range(len(images)))
+    owners = later_task(splitter, splitter.with_copies(replace(images, selection=selection), tmp_path))
+    folds = [(own, n, fold) for own in owners.clients.values() for n, fold in enumerate(own.parts.whole_folds)]
+    placed = [(scenes[own.images.paths[i]], n) for own, n, fold in folds for i in fold]
+    assert len(placed) == len(scenes) and len(set(placed)) == 16
 
 
 def test_with_privacy_the_side_of_an_image_depends_only_on_its_hash_and_the_secret(tmp_path):

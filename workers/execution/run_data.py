@@ -11,6 +11,7 @@ from quorate.data.image_contents import ImageTracker, with_contents
 from quorate.data.image_list_cache import FileId, ImageListCache
 from quorate.data.images import Images
 from quorate.data.splitting._scoring_split import ScoringSplitter
+from quorate.data.splitting.copy_records import with_copy_sets, with_recorded_copies
 from quorate.data.splitting.label_records import with_labels, with_relabelled
 from quorate.data.splitting.owners import Owners, read_images
 from quorate.data.splitting.run_split import SiteRecords, Splitter, ignoring_copies
@@ -91,9 +92,13 @@ class RunData:
             record = with_labels(record, images, earlier[0] if earlier else None)
             if start and changes:
                 changes = with_relabelled(changes, images, earlier[0], self._classes_of(start))
+        if not self._splitter.independent:  # with privacy, no image may change how another one counts
+            record = with_copy_sets(record, images)
         if self._records:
             self._keep(self._records, record, is_needed=bool(earlier or namesake or record.folds or record.seen))
-        has_units = not images.is_pinned and (images.groups or len(set(images.copies)) < len(images))
+        has_units = not images.is_pinned and (
+            images.groups or len(set(images.near_copies or images.copies)) < len(images)
+        )
         found = _with_leaks(changes, self._splitter.owners(images, record)) if has_units else changes
         if self._records is None:
             return record, found
@@ -135,12 +140,12 @@ class RunData:
         self._check_privacy(owners, images)
         if self._site and self._site.policy.level == "masks":
             owners = self._without_rare_images(owners, self._site.policy)
-        return owners, ImageTracker(images, self._read)
+        return with_recorded_copies(owners, record), ImageTracker(images, self._read)
 
     def _without_rare_images(self, owners: Owners, policy: Policy) -> Owners:
         """Tells the site's owner what stays out when a run begins. Raises Refused if that leaves no class."""
         left, hidden = without_rare_images(owners, policy)
-        count = _images_of(owners) - _images_of(left)
+        count = owners.image_count - left.image_count
         if count and not self._setting.fingerprint:
             reason = f"their class or part has fewer than {policy.smallest_count} patients or images"
             told = {"images": count, "classes": list(hidden), "reason": reason}
@@ -220,12 +225,8 @@ class RunData:
         return digest(canonical([run, self._splitter.site, seed, self._splitter.data.model_dump(mode="json")]))
 
 
-def _images_of(owners: Owners) -> int:
-    return sum(len(owner.images) for owner in (owners.clients | owners.held_out).values())
-
-
 def _sides(record: SplitRecord) -> SplitRecord:
-    return record.model_copy(update={"labels": {}, "seen": {}})
+    return record.model_copy(update={"labels": {}, "seen": {}, "copies": ()})
 
 
 def _with_leaks(changes: SplitChanges | None, owners: Owners) -> SplitChanges | None:

@@ -202,6 +202,7 @@ def scores_in(result: ClientResult) -> dict[str, object]:
     names = ("predictions", "zero_shot_predictions", "validation_predictions", "personal_predictions", "baselines")
     parts = {name: getattr(result, name) for name in (*names, "doubt", "margins")} | {"personal_model": result.private}
     compared = {"comparisons", "class_changes", "thresholds", "noisy_counts", "visitors", "recalls", "pooled_recalls"}
+    compared |= {"exchanges"}
     metrics = {name: value for name, value in result.metrics.items() if name not in {*parts, *compared}}
     dumped = {name: part.model_dump(mode="json") for name, part in parts.items() if part}
     return metrics | dumped | result.model_dump(mode="json", include=compared)

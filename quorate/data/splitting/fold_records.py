@@ -10,7 +10,16 @@ from quorate.data.images import Images
 from quorate.data.selection import TEST
 from quorate.data.splitting.group_split import Sizes, deal
 from quorate.data.splitting.owners import Owner, Owners
-from quorate.data.splitting.split_records import LEARNED_FROM, _all_images, _Image, _images_of, _units, _Uses, key_set
+from quorate.data.splitting.split_records import (
+    LEARNED_FROM,
+    _all_images,
+    _Image,
+    _images_of,
+    _units,
+    _units_with_near_copies,
+    _Uses,
+    key_set,
+)
 from quorate.schemas.splits import FOLDS, SplitRecord
 
 NONE = -1
@@ -57,7 +66,7 @@ def drawn_folds(
     earlier: the records of the model that the run starts from. kept: the folds so far, if the run has begun before.
     """
     listed = _all_images(images, owners)
-    units = _units(listed)
+    units = _units_with_near_copies(listed)
     before = _folds_before(listed, units, earlier, _fold_of_keys(kept))
     fixed = {unit: min(folds) for unit, folds in before.items() if len(folds) == 1 and NONE not in folds}
     folded = [i for i in listed if i.use == "train" and (units[i.content] in fixed or not before[units[i.content]])]

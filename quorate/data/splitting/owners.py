@@ -113,6 +113,11 @@ class Owners:
     has_given_split: bool = False
     not_tested: int = 0
 
+    @property
+    def image_count(self) -> int:
+        """The images of the clients and of the held-out owners."""
+        return sum(len(owner.images) for owner in (self.clients | self.held_out).values())
+
     @cached_property
     def _owners_per_group(self) -> dict[str, int]:
         """For each client that shares test groups with others, the most clients that test on one of its groups."""

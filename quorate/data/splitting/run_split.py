@@ -88,15 +88,18 @@ class Splitter:
     def with_copies(self, images: Images, cache: Path, earlier: SplitRecord | None = None) -> Images:
         """The images with the copies that stay in one part.
 
-        Near copies count only where they can move: a split that is fixed would lose the test images that only look
-        alike. `quorate label` fixes sides too, and would lose the labels that a model chose. With privacy they do not
-        count either, because whether two are near copies depends on all the others.
+        Near copies cannot move in a given split, or in a table of `quorate label`. There they only share a fold, or
+        leave the test, so a false one costs no training image. With privacy they do not count, because whether two are
+        near copies depends on all the others.
         """
         images = with_copies(images, cache)
-        has_fixed_sides = TEST in images.selection or not images.may_test.all()
-        if self.independent or self._is_fixed(images) or has_fixed_sides:
+        if self.independent:
             return images
-        return with_near_copies(images, cache, _sides_in(earlier) if earlier else {})
+        joined = with_near_copies(images, cache, _sides_in(earlier) if earlier else {})
+        has_fixed_sides = self._is_fixed(images) or TEST in images.selection or not images.may_test.all()
+        if has_fixed_sides and joined.copies != images.copies:
+            return replace(images, near_copies=joined.copies)
+        return joined
 
     def decide(
         self, images: Images, earlier: Sequence[SplitRecord] = (), namesake: SplitRecord | None = None
@@ -132,7 +135,9 @@ class Splitter:
 
         Copies that this run would have had to move are left in several parts, so the next run tests on none of them.
         """
-        return self.decide(replace(images, names=(), copies=()))[0].model_copy(update={"is_complete": False})
+        return self.decide(replace(images, names=(), copies=(), near_copies=()))[0].model_copy(
+            update={"is_complete": False}
+        )
 
     def guess_of(self, earlier: EarlierRun, images: Images) -> SplitRecord:
         """As `guess`, for an earlier run.
@@ -167,7 +172,7 @@ class Splitter:
 
     def first_owners(self, images: Images) -> Owners:
         """The owners in a first run. A record is made only if it can change them."""
-        needs_record = self.cross_validates or (self._is_fixed(images) and not self.independent)
+        needs_record = self.cross_validates or images.near_copies or (self._is_fixed(images) and not self.independent)
         return self.owners(images, self.decide(images)[0] if needs_record else None)
 
     def _is_fixed(self, images: Images) -> bool:

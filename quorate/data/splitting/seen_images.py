@@ -1,7 +1,8 @@
 """Keeps the images that a model has seen out of its scores, whoever has made the split.
 
 A test image is seen if its unit has a training or validation image, and a validation image if its unit has a training
-image. Seen images are in no part. The record lists them, because only the first task of a run knows the copies.
+image. For a test image, a near copy counts too. Seen images are in no part. The record lists them, because only the
+first task of a run knows the copies.
 """
 
 from dataclasses import replace
@@ -9,9 +10,16 @@ from dataclasses import replace
 import numpy as np
 
 from quorate.data.images import Images, Indices
-from quorate.data.multimaps import lists_by_key
 from quorate.data.splitting.owners import Owner, Owners
-from quorate.data.splitting.split_records import _all_images, _keys, _units, _Uses, as_recorded, key_set
+from quorate.data.splitting.split_records import (
+    _all_images,
+    _keys,
+    _units,
+    _units_with_near_copies,
+    _Uses,
+    as_recorded,
+    key_set,
+)
 from quorate.schemas.splits import Scored, SplitRecord
 
 SEEN_THROUGH: dict[Scored, tuple[str, ...]] = {"val": ("train",), "test": ("train", "val")}
@@ -19,15 +27,16 @@ SEEN_THROUGH: dict[Scored, tuple[str, ...]] = {"val": ("train",), "test": ("trai
 
 def seen_keys(images: Images, owners: Owners, record: SplitRecord) -> dict[Scored, str]:
     """Return the keys of the seen images in each part of a record. The images need their `contents`."""
-    if images.is_pinned or not (images.groups or len(set(images.copies or images.contents)) < len(images)):
+    keys = images.near_copies or images.copies or images.contents
+    if images.is_pinned or not (images.groups or len(set(keys)) < len(images)):
         return {}
     listed = _all_images(images, as_recorded(owners, record))
     listed = [replace(i, use="test") if i.is_held_out and not i.is_untested else i for i in listed]
-    units = _units(listed)
-    uses = {unit: set(own) for unit, own in lists_by_key((units[i.content], i.use) for i in listed).items()}
     found = {}
     for part, others in SEEN_THROUGH.items():
-        seen = [i for i in listed if i.use == part and not uses[units[i.content]].isdisjoint(others)]
+        units = _units_with_near_copies(listed) if part == "test" else _units(listed)
+        learned = {units[image.content] for image in listed if image.use in others}
+        seen = [image for image in listed if image.use == part and units[image.content] in learned]
         found[part] = "".join(sorted({key for image in seen for key in (image.content, image.name)}))
     return {part: keys for part, keys in found.items() if keys}
 

@@ -42,6 +42,7 @@ class _Image:
     group: the content if it has none. copy: shared with its copies. is_given: the data decide the use, not chance.
     is_untested: it is held out, but a client learns from its unit. stratum: what is split 60/20/20.
     aliases: the keys that its group may have in earlier records. may_test: as in `Images`.
+    near_copy: shared with its `near_copies`, if the images have any.
     """
 
     content: str
@@ -55,6 +56,7 @@ class _Image:
     stratum: tuple[str, int] = ("", 0)
     aliases: tuple[str, ...] = ()
     may_test: bool = True
+    near_copy: str = ""
 
 
 class _Uses:
@@ -225,6 +227,11 @@ def _units(images: Sequence[_Image]) -> dict[str, str]:
     return {image.content: sets.root(image.content) for image in images}
 
 
+def _units_with_near_copies(images: Sequence[_Image]) -> dict[str, str]:
+    """As `_units`, with the near copies that could not be kept in one part."""
+    return _units([replace(image, copy=image.near_copy) if image.near_copy else image for image in images])
+
+
 def _all_images(images: Images, owners: Owners) -> list[_Image]:
     """The images of the clients, the held-out ones, and those that the partition has left out."""
     found = [image for owner in owners.clients.values() for image in _images_of(owner, is_held_out=False)]
@@ -249,6 +256,7 @@ def _images_of(owner: Owner, *, is_held_out: bool) -> Iterator[_Image]:
             stratum=(owner.name, 0 if images.groups and images.is_pinned else label),
             aliases=aliases[i],
             may_test=may_test[i],
+            near_copy=images.near_copies[i] if images.near_copies else "",
         )
 
 

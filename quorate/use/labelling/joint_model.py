@@ -16,8 +16,8 @@ from quorate.learning.active.points import BLOCK
 from quorate.learning.inference.classifier import Classifier, Unreadable
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.adapter import AdapterFacts
-from quorate.schemas.advice import Flag
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.advice import Command, Flag, advise
+from quorate.schemas.errors import ConfigError, ModelNotChosen
 from quorate.schemas.names import reading
 from quorate.schemas.validation_errors import shorten
 from quorate.use.open_model import open_model
@@ -42,6 +42,10 @@ class JointModel:
     def open(cls, wanted: Wanted, classes: Sequence[str] = ()) -> Self:
         """Open a run, an export or an adapter file. classes: by default those of the model. Raises ConfigError."""
         with open_model(wanted, partial(check_model, classes=classes)) as opened:
+            if error := opened.missing_choice:
+                export = Command("export", opened.run, Flag("to", "DIR"))
+                hint = advise("name the folder of `{}`, where {}", export, error.hint)
+                raise ModelNotChosen(error.message, hint=hint)
             facts = opened.classifier.facts
             return cls(
                 opened.name,

@@ -13,7 +13,6 @@ from quorate.data.path_list import PathList
 from quorate.learning.active.archive import NO_LABEL, Archive
 from quorate.learning.active.choice import MOST_SCORED, next_images
 from quorate.pixels import image_files
-from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import DataError
 from quorate.schemas.scores.intervals import Estimate
 from quorate.use.labelling.accuracy import accuracy_so_far
@@ -30,6 +29,8 @@ from quorate.use.labelling.batches import (
 )
 from quorate.use.labelling.encoder import Encoder
 from quorate.use.labelling.joint_model import JointModel
+
+TEST_LIMIT = "the test takes at most half of the patients, or of the images if they have none"
 
 FEWEST_CANDIDATES = 150
 """While images are being encoded, a batch waits for so many open ones, and for twice its size."""
@@ -82,13 +83,11 @@ class Learner:
         return next_batch(self.order, status, size, partial(self._choose, status, labels, seed=seed), seed)
 
     def plan_test(self, status: Statuses, count: int) -> Plan:
-        """Return a batch of so many images for the test. No model has a say. Raises DataError if there are too few."""
+        """Return a batch of up to so many images for the test. No model has a say. Raises DataError if none is left."""
         status = self._without_unreadable(status, lambda own: batch_for_test(self.order, own, count).images)
         plan = batch_for_test(self.order, status, count)
-        if (found := len(plan.images)) < count:
-            why = "the test takes at most half of the patients, or of the images if they have none"
-            hint = advise("add images, or ask for {}", Flag("test", found)) if found else "add images of other patients"
-            raise DataError(f"there are {found:,} images left for the test, not {count:,}: {why}", hint=hint)
+        if not plan.images:
+            raise DataError(f"no image is left for the test: {TEST_LIMIT}", hint="add images of other patients")
         return plan
 
     def accuracy(self, labels: Mapping[int, int], may_test: Mask) -> Estimate | None:

@@ -27,7 +27,7 @@ from quorate.use.labelling.events import Assignment, Entry, Event, Picture, Row
 from quorate.use.labelling.forecast import will_test
 from quorate.use.labelling.history import Step
 from quorate.use.labelling.labels import Labels, Target
-from quorate.use.labelling.learner import Learner
+from quorate.use.labelling.learner import TEST_LIMIT, Learner
 from quorate.use.labelling.new_rows import NewRows
 from quorate.use.labelling.record import Record
 from quorate.use.labelling.table_view import TableView
@@ -274,7 +274,7 @@ class Session:
         return self._testing(list((given | drawn).values()))
 
     def cost_of_test(self) -> list[str]:
-        """Return a line if the answers to the batch will take labels that exist out of training."""
+        """Return a line if the batch is short, and one if its answers will take labels that exist out of training."""
         if not self._plan.test:
             return []
         entries = self.labels.entries()
@@ -285,10 +285,13 @@ class Session:
         is_new = self._learner.order.of_test_patients(status) & ~before
         is_new[list(self._plan.images)] = False
         lost = sum(bool(entry.label and is_new[image]) for image, entry in entries.items())
-        why = "a test without them would be too easy"
-        return (
-            [f"the draw includes {counted(lost, 'labelled image')}, which will no longer train: {why}"] if lost else []
-        )
+        lines = []
+        if self._plan.images and (found := len(self._plan.images)) < self._plan.test:
+            lines.append(f"the test gets {found:,} of {self._plan.test:,} images, so add more: {TEST_LIMIT}")
+        if lost:
+            why = "a test without them would be too easy"
+            lines.append(f"the draw includes {counted(lost, 'labelled image')}, which will no longer train: {why}")
+        return lines
 
     def wait_for_accuracy(self) -> None:
         """Bring the accuracy up to date with all answers."""

@@ -1,0 +1,125 @@
+"""Finds owners that have exchanged two labels, by what tells the two classes apart at the other owners.
+
+A joint model cannot show that, because it learns each owner's own labels if their images look different. So each
+owner's images are ranked by a linear discriminant that has never seen them. It is fitted within owners, and judged by
+its AUC, so neither another camera nor another mix of classes turns the ranking around. An exchange does.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from statistics import NormalDist
+
+import torch
+from torch.nn import functional
+
+from quorate.schemas.scores._trust import Contradiction
+
+REVERSED = 0.3
+"""An owner contradicts the others if the AUC is at most this, and chance cannot explain it."""
+
+RISK = 0.001
+"""The chance of a false alarm if the features say nothing about the classes."""
+
+FEWEST = 5
+"""The independent images that an owner needs of both classes, and some other owner too."""
+
+BLOCKS = 10
+"""More owners are left out in so many blocks, so the time is linear in their number."""
+
+MOST_EXCHANGES = 8
+
+Pair = tuple[int, int]
+
+
+@dataclass(frozen=True)
+class Sample:
+    """Images of one owner. x: (N, D), embeddings. y: (N,), classes. units: (N,), numbers that related images share."""
+
+    x: torch.Tensor
+    y: torch.Tensor
+    units: torch.Tensor
+
+    def exchanged(self, pair: Pair) -> "Sample":
+        """The sample with these two labels exchanged."""
+        one, other = pair
+        return replace(self, y=torch.where(self.y == one, other, torch.where(self.y == other, one, self.y)))
+
+    def sizes(self, classes: int) -> torch.Tensor:
+        """How many independent images each class is worth, by Kish's formula: (classes,)."""
+        (labels, _), counts = torch.stack([self.y, self.units]).unique(dim=1, return_counts=True)
+        images, squares = (labels.bincount(counts.double() ** power, minlength=classes) for power in (1, 2))
+        return images.square() / squares.clamp(min=1)
+
+
+def exchanges(samples: Mapping[str, Sample], classes: tuple[str, ...]) -> tuple[Contradiction, ...]:
+    """Return the pairs of classes that some owners label the other way round than the others.
+
+    A large owner's exchange makes all others look wrong. So the clearest one is undone, and the search is repeated.
+    """
+    samples = {name: own for name, own in samples.items() if (own.sizes(len(classes)) >= FEWEST).sum() > 1}
+    undone: dict[Pair, set[str]] = {}
+    for _ in range(MOST_EXCHANGES if len(samples) > 1 else 0):
+        _, owner, pair = min(_reversed(samples, len(classes)), default=(0, "", (0, 0)))
+        if not owner or owner in undone.setdefault(pair, set()):
+            break
+        undone[pair].add(owner)
+        samples[owner] = samples[owner].exchanged(pair)
+    return tuple(_contradiction(samples, owners, pair, classes) for pair, owners in undone.items())
+
+
+def _contradiction(
+    samples: Mapping[str, Sample], undone: set[str], pair: Pair, classes: tuple[str, ...]
+) -> Contradiction:
+    having = {name for name, own in samples.items() if own.sizes(len(classes))[list(pair)].min() >= FEWEST}
+    sides = sorted((tuple(sorted(side)) for side in (undone, having - undone) if side), key=len)
+    return Contradiction(classes=tuple(classes[c] for c in pair), fewer=sides[0], more=sides[1] if sides[1:] else ())
+
+
+def _reversed(samples: Mapping[str, Sample], classes: int) -> Iterator[tuple[float, str, Pair]]:
+    """Yield the AUC, the owner and the classes wherever the ranking is clearly the wrong way round."""
+    sizes = {name: own.sizes(classes) for name, own in samples.items()}
+    has = torch.stack([own >= FEWEST for own in sizes.values()]).double()
+    is_shared = (has.T @ has).triu(1) > 1
+    tests = float((has.T @ has)[is_shared].sum())
+    for name, scores in _scores(samples, classes) if tests else ():
+        y = samples[name].y
+        enough = sizes[name] >= FEWEST
+        means = (
+            torch.zeros(classes, classes, dtype=scores.dtype).index_add(0, y, scores)
+            / y.bincount(minlength=classes)[:, None]
+        )
+        lead = means.diagonal()[:, None] - means
+        for one, other in (is_shared & enough & enough[:, None] & (lead + lead.T < 0)).nonzero().tolist():
+            margins = scores[:, one] - scores[:, other]
+            auc = float((margins[y == one, None] - margins[y == other]).sign().mean()) / 2 + 0.5
+            m, n = sizes[name][[one, other]].tolist()
+            by_chance = NormalDist(0.5, ((m + n + 1) / (12 * m * n)) ** 0.5).cdf(auc)  # Mann and Whitney
+            if auc <= REVERSED and by_chance * tests < RISK:
+                yield auc, name, (one, other)
+
+
+def _scores(samples: Mapping[str, Sample], classes: int) -> Iterator[tuple[str, torch.Tensor]]:
+    """Yield each owner with the scores (N, classes) of its images by the discriminant of the other blocks."""
+    names = sorted(samples)
+    blocks = [names[start::BLOCKS] for start in range(min(BLOCKS, len(names)))]
+    rows = [torch.cat([_centred(samples[name], classes) for name in block]) for block in blocks]
+    moments = torch.stack([own.T @ own for own in rows])
+    total = moments.sum(dim=0)
+    for block, own in zip(blocks, moments, strict=True):
+        weights = _discriminant((total - own).double(), classes)
+        yield from ((name, functional.normalize(samples[name].x.double()) @ weights) for name in block)
+
+
+def _centred(sample: Sample, classes: int) -> torch.Tensor:
+    """The indicators of the classes beside the unit embeddings, without the owner's mean: (N, classes + D)."""
+    rows = torch.cat([functional.one_hot(sample.y, classes).float(), functional.normalize(sample.x.float())], dim=1)
+    return rows - rows.mean(dim=0)
+
+
+def _discriminant(moments: torch.Tensor, classes: int) -> torch.Tensor:
+    """The weights (D, classes): the class means, whitened halfway. moments: of the rows of `_centred`."""
+    of_labels, mixed, of_images = moments[:classes, :classes], moments[:classes, classes:], moments[classes:, classes:]
+    means: torch.Tensor = torch.linalg.solve(of_labels + 0.01 * torch.eye(classes), mixed)
+    ridge = of_images.diagonal().mean().clamp(min=1e-9) * torch.eye(len(of_images))
+    weights: torch.Tensor = torch.linalg.solve(of_images + ridge, means.T)
+    return weights
