@@ -8,6 +8,7 @@ import torch
 
 from benchmarks.machine import Where, here
 from quorate.compute.device import CPU
+from quorate.models.open_clip import OpenClip
 from quorate.schemas.base import Choice, Frozen
 
 SIGLIP = Choice(name="open_clip", params={"repo": "google/siglip-base-patch16-224", "precision": "auto"})
@@ -17,6 +18,11 @@ QUORATE = "Quorate"
 
 Ways = Mapping[str, Callable[[], object]]
 """How Quorate and each peer do the same work."""
+
+
+def siglip(precision: str, size: int | None = None) -> OpenClip:
+    """The recommended backbone in a precision, for an input of so many pixels."""
+    return OpenClip(OpenClip.Params.model_validate({**SIGLIP.params, "precision": precision, "size": size}))
 
 
 class Row(Frozen):

@@ -60,7 +60,7 @@ class Checkpoint:
     vocabulary: the file of SigLIP's tokenizer, for such weights.
     cpu_batch: rows that a CPU encodes together. Another number may change the last bit of features that runs rely on.
     prefers_bf16: with the precision fp32, images are encoded in bf16 on a device where that is fast.
-    prefers_int8: a CPU on which bf16 is not fast encodes them in int8, if it can.
+    prefers_int8: a CPU encodes them in int8 instead, if it can.
     inspects_tower: an image tower of timm is tried out, to see whether it allows inner blocks and int8.
     is_resized: the architecture takes images of another size than the weights are for.
     """

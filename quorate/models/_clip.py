@@ -21,9 +21,9 @@ from quorate.models import _block_statistics, _int8, _prompt_embeddings, _siglip
 from quorate.models._any_batch import is_known
 from quorate.models._base import Backbone
 from quorate.models._build import SHAPES_ONLY, Checkpoint, Precision, build, library
+from quorate.models._fewer_copies import for_autocast, with_fewer_copies
 from quorate.models._model_files import one_line
 from quorate.models._module_copies import replaced
-from quorate.models._packed import packed, with_fewer_copies
 from quorate.models._reproducible import BATCH, Room, batch_size, deterministic, encode
 from quorate.models._tower_shape import NOT_INSPECTED, needs_inspection
 from quorate.models._weights import inspect
@@ -53,7 +53,7 @@ class Clip(Backbone):
     _cache: Path | None = None
 
     def __getstate__(self) -> dict[str, Any]:
-        """A copy chooses its precision and packs its weights again, because packed weights cannot be copied."""
+        """A copy chooses its precision again, and makes its own layers in int8, which cannot be copied."""
         return {name: value for name, value in vars(self).items() if name not in OF_THIS_MACHINE}
 
     @abstractmethod
@@ -138,6 +138,11 @@ class Clip(Backbone):
         """Whether large JPEG files are decoded smaller. Features hardly change, so the fingerprint does not."""
         return False
 
+    @property
+    def takes_bytes(self) -> bool:
+        """Whether `encode_images` also takes resized bytes. That of a subclass may not."""
+        return type(self).encode_images is Clip.encode_images
+
     def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
         """Features of preprocessed images: float32 (B, 3, H, W) -> float32 (B, D) on CPU, raw, not normalised."""
         return self._encode_images(batch, (), self.dim)
@@ -152,7 +157,9 @@ class Clip(Backbone):
 
         size = self._cpu_image_batch
         up_to = size if self._allows_any_batch("vision_cfg") else 0
-        return encode(tower, batch, self.device, dim, size, up_to=up_to, room=self._image_room)
+        return encode(
+            tower, batch, self.device, dim, size, up_to=up_to, room=self._image_room, transform=self.transform
+        )
 
     def _autocast(self) -> AbstractContextManager[object]:
         return torch.autocast(self.device.type, torch.bfloat16) if self._uses_autocast else nullcontext()
@@ -237,7 +244,7 @@ class Clip(Backbone):
     @cached_property
     def _uses_autocast(self) -> bool:
         """Whether the products of the frozen image tower are in bf16, although its weights are in fp32."""
-        return self.checkpoint.prefers_bf16 and devices.has_fast_bf16(self.device)
+        return self.checkpoint.prefers_bf16 and devices.has_fast_bf16(self.device) and not self._uses_int8
 
     @cached_property
     def _uses_int8(self) -> bool:
@@ -252,7 +259,7 @@ class Clip(Backbone):
 
     @property
     def _wants_int8(self) -> bool:
-        return self.checkpoint.prefers_int8 and self.device == devices.CPU and not self._uses_autocast
+        return self.checkpoint.prefers_int8 and self.device == devices.CPU
 
     @property
     def _cpu_image_batch(self) -> int:
@@ -261,16 +268,16 @@ class Clip(Backbone):
     @cached_property
     @activity.meanwhile("loading the backbone")
     def _image_encoder(self) -> Any:
-        """The model for `encode_images`. Where images pass one at a time, its image tower has packed weights."""
+        """The model for `encode_images`. Where images pass one at a time, its image tower is made for that."""
         if self._uses_int8:
             with deterministic():  # the rotated weights must not depend on the number of threads either
                 return replaced(self._model, {"visual": _int8.quantised(with_fewer_copies(self._model.visual))})
-        if self._wants_int8:  # as an error, because commands show no other lines of the log
+        if self._wants_int8 and not self._uses_autocast:  # as an error, because commands show no other lines of the log
             reason = self._int8_obstacle
             log.error("images are encoded in fp32, which is slower but gives as good a model", reason=reason)
         if self.image_batch == 1 and self.checkpoint.precision == "fp32":
-            dtype = torch.bfloat16 if self._uses_autocast else torch.float32
-            return replaced(self._model, {"visual": packed(self._model.visual, dtype)})
+            tower = with_fewer_copies(self._model.visual)
+            return replaced(self._model, {"visual": for_autocast(tower) if self._uses_autocast else tower})
         return self._model
 
     def _allows_any_batch(self, tower: str) -> bool:

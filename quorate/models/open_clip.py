@@ -52,7 +52,7 @@ class OpenClip(Clip):
         images are preprocessed as for its tag, or as for OpenAI's models. quick_gelu: whether a file without a tag was
         trained with QuickGELU (OpenAI's, MetaCLIP's and some DFN's were). precision: of the computation in the towers.
         `auto` encodes images in bf16 where the processor or card has fast instructions for it, and is fp32 otherwise.
-        `int8` is like `auto`, but a processor without bf16 encodes images in int8, which is faster than fp32.
+        `int8` is like `auto`, but an Intel or AMD processor encodes images in int8, which is faster still.
         repo: a CLIP or SigLIP of transformers on the Hugging Face hub, e.g. google/siglip-base-patch16-224, or
         NAME@REVISION. If you pin the revision that you already use, cached features and models stay valid.
         A folder that transformers has saved goes into `weights`. fit: `model.fit` sets it.

@@ -1,4 +1,4 @@
-"""What makes a frozen tower faster: batches of any size, packed weights, and bf16 with `precision: auto`."""
+"""What makes a frozen tower faster: batches of any size, fewer copies, and bf16 with `precision: auto`."""
 
 from collections import OrderedDict
 from pathlib import Path
@@ -14,8 +14,7 @@ from quorate.compute import device
 from quorate.compute.tensors import generator
 from quorate.data.encoding.features import Features
 from quorate.learning.training import one_thread
-from quorate.models import _any_batch, _packed
-from quorate.models._packed import packed
+from quorate.models import _any_batch, _fewer_copies
 from quorate.models._reproducible import encode
 from quorate.models.open_clip import OpenClip
 from tests.support.narrow_clips import PIXELS, VISION, clip
@@ -72,31 +71,26 @@ def test_only_a_known_tower_gets_other_batches(up_to: int, sizes: list[int]) -> 
     assert _any_batch.is_known(VISION["B/32"]) and not _any_batch.is_known({"timm_model_name": "convnext_base"})
 
 
-@pytest.mark.parametrize("lacks", ["nothing", "operations", "memory"])
-def test_a_packed_tower_computes_the_same(monkeypatch: pytest.MonkeyPatch, lacks: str) -> None:
+@pytest.mark.parametrize(("max_bytes", "dtype"), [(10_000, torch.bfloat16), (100, torch.float32)])
+def test_weights_in_bf16_keep_the_bits_of_autocast(monkeypatch: pytest.MonkeyPatch, max_bytes: int, dtype: Any) -> None:
+    monkeypatch.setattr(_fewer_copies, "MAX_BYTES", max_bytes)
     tower = nn.Sequential(nn.Linear(24, 40), nn.GELU(), nn.Linear(40, 8, bias=False)).requires_grad_(False)
-    if lacks == "operations":
-        monkeypatch.setattr(torch.ops, "mkl", object(), raising=False)
-    if lacks == "memory":
-        monkeypatch.setattr(_packed, "MAX_BYTES", 100)
+    copy = _fewer_copies.for_autocast(tower)
     x = torch.randn(1, 20, 24, generator=generator(0))
-    torch.testing.assert_close(packed(tower)(x), tower(x))
-    is_packed = any(_packed._PRODUCTS.get(tower[0], {}).values())
-    assert is_packed == (lacks == "nothing" and torch.backends.mkl.is_available())
-    assert "forward" not in vars(tower[0])
+    with torch.autocast("cpu", torch.bfloat16):
+        assert torch.equal(copy(x), tower(x))
+    assert (copy[0].weight.dtype, tower[0].weight.dtype) == (dtype, torch.float32)
 
 
 @pytest.mark.parametrize("pool", ["map", "avg"])
-def test_a_tower_of_timm_copies_less_and_keeps_its_bits(monkeypatch: pytest.MonkeyPatch, pool: Any) -> None:
-    monkeypatch.setattr(_packed, "MAX_BYTES", 0)
+def test_a_tower_of_timm_copies_less_and_keeps_its_bits(pool: Any) -> None:
     trunk = VisionTransformer(32, 8, embed_dim=24, depth=2, num_heads=2, class_token=False, global_pool=pool)
     tower = nn.Sequential(OrderedDict(trunk=trunk)).eval().requires_grad_(False)
     pixels = torch.randn(1, 3, 32, 32, generator=generator(0))
-    is_contiguous, is_in_place = [], []
+    is_contiguous = []
     trunk.blocks[1].register_forward_pre_hook(lambda _, inputs: is_contiguous.append(inputs[0].is_contiguous()))
-    trunk.blocks[1].mlp.act.register_forward_hook(lambda _, inputs, out: is_in_place.append(out is inputs[0]))
-    assert torch.equal(tower(pixels), packed(tower)(pixels))
-    assert (is_contiguous, is_in_place) == ([False, pool == "map"], [False, True])
+    assert torch.equal(tower(pixels), _fewer_copies.with_fewer_copies(tower)(pixels))
+    assert is_contiguous == [False, pool == "map"]
 
 
 def test_auto_keeps_its_rounded_features_apart_and_fits_a_run_in_fp32(

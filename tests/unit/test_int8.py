@@ -3,12 +3,12 @@
 import pickle
 from copy import deepcopy
 from functools import partial
-from pathlib import Path
 
-import numpy as np
 import pytest
 import torch
+from open_clip import transformer
 from structlog.testing import capture_logs
+from timm.layers import Attention, GluMlp, Mlp, SwiGLU
 from timm.models.vision_transformer import VisionTransformer
 from torch import nn
 from torch.utils._python_dispatch import TorchDispatchMode
@@ -17,9 +17,10 @@ from quorate.cli.cache import read_cache
 from quorate.compute import device
 from quorate.compute.tensors import generator
 from quorate.data.encoding.features import Features
-from quorate.models import _int8
+from quorate.models import _int8, _onnx_layers
 from quorate.models._inner_blocks import WithStatistics
-from quorate.models._int8 import LOW, MIDDLE, Kernel, Product, quantised
+from quorate.models._int8 import quantised
+from quorate.models._onnx_layers import OnnxLayer, integer_weights, linear
 from tests.support.narrow_clips import PIXELS, clip
 from tests.support.toys import paint
 
@@ -42,19 +43,20 @@ def error(found, exact):
 
 
 @pytest.mark.parametrize("weight", [torch.ones(8, 64), -torch.ones(8, 64), drawn(40, 96), drawn(5, 33).abs()])
-def test_no_sum_saturates_with_the_largest_inputs(weight):
-    whole, _ = _int8._integer_weights(weight)
-    pairs = whole[:, :-1:2] + whole[:, 1::2]
+def test_no_sum_saturates_with_the_largest_inputs(monkeypatch, weight):
+    whole, steps = integer_weights(weight)
+    pairs = whole[:, :-1:2].int() + whole[:, 1::2]
     assert max(whole.abs().max(), pairs.abs().max()) in (127, 128)  # the range is used, and 255 * 128 < 2 ** 15
-    found = Kernel(whole, torch.ones(len(whole)), torch.zeros(len(whole)))(np.full((3, weight.shape[1]), 255, "u1"))
-    assert torch.equal(found, 255 * whole.sum(dim=1).expand(3, -1))
+    monkeypatch.setattr(_onnx_layers, "MIXED_CHANNELS", 1)
+    found = linear((weight, None))(torch.ones(3, weight.shape[1]))  # every byte is 255
+    torch.testing.assert_close(found, (steps * whole.sum(dim=1)).expand(3, -1))
 
 
 @pytest.mark.parametrize("width", [768, 48, 33])
 def test_a_product_is_near_fp32_for_tokens_of_any_size(width):
     weight, bias, x = drawn(20, width), drawn(20, seed=1), drawn(1, 5, width, seed=2)
     x *= torch.tensor([1e-3, 1, 1e3, 1, 0])[:, None]
-    found = Product(weight, bias)(x) - bias
+    found = linear((weight, bias))(x) - bias
     assert max(error(found[0, token], x[0, token] @ weight.T) for token in range(4)) < 0.03
     assert not found[0, 4].any()
 
@@ -62,62 +64,80 @@ def test_a_product_is_near_fp32_for_tokens_of_any_size(width):
 def test_one_large_channel_does_not_drown_the_others(monkeypatch):
     weight, x = drawn(20, 64), drawn(50, 64, seed=1)
     weight[:, 7], x[:, 7] = 0, 60
-    rotated = error(Product(weight, None)(x), x @ weight.T)
-    monkeypatch.setattr(_int8, "MIXED_CHANNELS", 1)
-    assert rotated < 0.7 * error(Product(weight, None)(x), x @ weight.T)
+    x[::2] *= -1
+    rotated = error(linear((weight, None))(x), x @ weight.T)
+    monkeypatch.setattr(_onnx_layers, "MIXED_CHANNELS", 1)
+    assert rotated < 0.7 * error(linear((weight, None))(x), x @ weight.T)
 
 
-def test_the_zeros_of_a_gelu_stay_zero():
-    weight, x = drawn(20, 3072).abs(), torch.zeros(4, 3072)
-    x[:, 0], x[:, 1] = torch.tensor([1.0, 3, 7, 20]), -0.17
-    assert error(Product(weight, None, LOW)(x.clone()), x @ weight.T) < 0.05
-
-
-@pytest.mark.parametrize("value", [torch.nan, torch.inf, -torch.inf])
-def test_a_token_that_is_not_finite_gives_no_finite_output(value):
-    x = drawn(2, 64)
-    x[0, 3] = value
-    assert Product(drawn(8, 64), None, LOW)(x).isfinite().tolist() == [[False] * 8, [True] * 8]
-
-
-class Operations(TorchDispatchMode):
-    """Notes the operations on all tokens of an image, with their options."""
-
-    def __init__(self):
-        super().__init__()
-        self.seen = []
-
-    def __torch_dispatch__(self, func, types, args=(), kwargs=None):
-        if any(isinstance(x, torch.Tensor) and {196, 197} & set(x.shape) for x in args):
-            self.seen.append((func.overloadpacket.__name__, *(kwargs or {}).values()))
-        return func(*args, **(kwargs or {}))
-
-
-def siglip_tower(_):
+def siglip_tower(_=None, **options):
     with torch.random.fork_rng():
         torch.manual_seed(0)
-        sizes = {"embed_dim": 64, "depth": 2, "num_heads": 2, "num_classes": 0}
+        sizes = {"embed_dim": 64, "depth": 2, "num_heads": 2, "num_classes": 0} | options
         tower = VisionTransformer(**sizes, class_token=False, global_pool="map", act_layer=partial(nn.GELU, "tanh"))
     return tower.eval().requires_grad_(False)
 
 
+@pytest.mark.parametrize("value", [torch.nan, torch.inf])
+def test_a_tower_with_a_broken_weight_gives_no_finite_feature(value):
+    tower = siglip_tower()
+    tower.blocks[0].mlp.fc1.weight[0, 0] = value
+    assert not quantised(tower)(PIXELS[:1]).isfinite().any()
+
+
+class Operations(TorchDispatchMode):
+    """Notes torch's operations on all tokens of an image."""
+
+    def __init__(self):
+        super().__init__()
+        self.seen = set()
+
+    def __torch_dispatch__(self, func, types, args=(), kwargs=None):
+        if any(isinstance(x, torch.Tensor) and {196, 197} & set(x.shape) for x in args):
+            self.seen.add(func.overloadpacket.__name__)
+        return func(*args, **(kwargs or {}))
+
+
 @torch.no_grad()
 @pytest.mark.parametrize(
-    ("build", "pooling"), [(siglip_tower, 1), (lambda folder: clip(folder, "two blocks").image_tower(), 0)]
+    ("build", "layers"),
+    [
+        (siglip_tower, 2 * 2 + 1),
+        (partial(siglip_tower, qk_norm=True, mlp_layer=SwiGLU), 2 * (2 + 3) + 1),
+        (lambda folder: clip(folder, "two blocks").image_tower(), 2 * 2),
+    ],
 )
-def test_all_products_of_all_tokens_but_one_are_in_int8(tmp_path, monkeypatch, build, pooling):
-    tower, zeros, init = build(tmp_path), [], Product.__init__
-    exact = tower(PIXELS[:1])
-    monkeypatch.setattr(Product, "__init__", lambda *args, zero=MIDDLE: zeros.append(zero) or init(*args, zero))
+def test_all_products_of_all_tokens_are_in_int8_and_plain_layers_are_whole(tmp_path, build, layers):
+    tower = build(tmp_path)
+    with Operations() as before:
+        exact = tower(PIXELS[:1])
     copy = quantised(tower)
-    with Operations() as operations:
+    with Operations() as after:
         assert 0 < error(copy(PIXELS[:1]), exact) < 0.03
-    assert zeros == [MIDDLE] * 3 + [MIDDLE, MIDDLE, MIDDLE, LOW] + [MIDDLE] * pooling
-    names = [name for name, *_ in operations.seen]
-    assert names.count("qconv2d_pointwise") == len(zeros) and "gelu" not in names
-    assert sum(map(names.count, ("addmm", "linear", "_mkl_linear"))) == 1
-    assert ("gelu_",) in operations.seen  # without `approximate`
+    assert "addmm" in before.seen and not {"addmm", "mm", "linear"} & after.seen
+    assert sum(isinstance(layer, OnnxLayer) for layer in copy.modules()) == layers
     assert torch.equal(tower(PIXELS[:1]), exact)
+
+
+@pytest.mark.parametrize(
+    "build",
+    [
+        partial(Mlp, 32, 64),
+        partial(Mlp, 32, 64, norm_layer=nn.LayerNorm),
+        partial(GluMlp, 32, 64, act_layer=nn.GELU),
+        partial(Attention, 32, 2),
+        partial(Attention, 32, 2, scale_norm=True, norm_layer=nn.LayerNorm),
+        partial(transformer.Attention, 32, 2),
+        partial(transformer.Attention, 32, 2, scaled_cosine=True),
+    ],
+)
+def test_a_layer_keeps_its_own_steps_for_any_number_of_tokens(build):
+    with torch.random.fork_rng():
+        torch.manual_seed(0)
+        tower = nn.ModuleDict({"blocks": nn.Sequential(build())}).eval().requires_grad_(False)
+    copy = quantised(tower)
+    for x in (drawn(1, 5, 32), drawn(1, 100, 32)):
+        assert 0 < error(copy.blocks(x), tower.blocks(x)) < 0.04
 
 
 def test_a_backbone_that_has_encoded_in_int8_can_be_copied_and_pickled(tmp_path):
@@ -154,38 +174,24 @@ def test_int8_has_a_cache_of_its_own_and_fits_a_run_in_fp32(tmp_path):
     assert torch.equal(ours.backbone.image_tower()(PIXELS), auto.backbone.image_tower()(PIXELS))
 
 
-def test_a_processor_with_bf16_encodes_in_bf16(tmp_path, monkeypatch):
+@pytest.mark.parametrize("stored", [lambda backbone: backbone, WithStatistics])
+def test_a_processor_with_bf16_takes_int8_and_keeps_its_cached_features(tmp_path, monkeypatch, stored):
     monkeypatch.setattr(device, "has_fast_bf16", lambda _: True)
+    paths = sorted(paint(tmp_path / "images", domains=["noisy"], per_class=1).rglob("*.png"))
     ours, auto = (clip(tmp_path, precision=name) for name in ("int8", "auto"))
-    assert ours.image_variant == "bf16"
-    assert torch.equal(ours.encode_images(PIXELS[:1]), auto.encode_images(PIXELS[:1]))
-
-
-def _without_avx2(monkeypatch):
-    monkeypatch.setattr(torch.backends.cpu, "get_cpu_capability", lambda: "DEFAULT")
-
-
-def _without_operations(monkeypatch):
-    monkeypatch.setattr(torch.ops, "onednn", object())
-
-
-def _with_wrong_sums(monkeypatch):
-    exact = Kernel.__call__
-    monkeypatch.setattr(Kernel, "__call__", lambda self, inputs: exact(self, inputs) - 1)
+    assert (ours.image_variant, auto.image_variant) == ("int8", "bf16")
+    before = Features(stored(auto), tmp_path / "cache").images(paths[1:]).features
+    found = Features(ours, tmp_path / "cache").images(paths)
+    assert found.encodes == 1 and torch.equal(found.features[1:], before[:, :16])
+    assert Features(auto, tmp_path / "cache").images(paths).encodes == 1
 
 
 @pytest.mark.parametrize(
-    ("vision", "machine", "reason"),
-    [
-        ("ResNet", lambda _: None, "only for the vision transformers"),
-        ("B/32", _without_avx2, "needs a processor with AVX2"),
-        ("B/16", _without_operations, "no working kernels"),
-        ("B/16", _with_wrong_sums, "no working kernels"),
-    ],
+    ("vision", "instructions", "reason"),
+    [("ResNet", "AVX2", "only for the vision transformers"), ("B/32", "DEFAULT", "needs a processor with AVX2")],
 )
-def test_without_kernels_fp32_takes_over_and_logs_the_reason_once(tmp_path: Path, monkeypatch, vision, machine, reason):
-    monkeypatch.setattr(_int8, "_has_exact_kernels", _int8._has_exact_kernels.__wrapped__)
-    machine(monkeypatch)
+def test_without_int8_fp32_takes_over_and_logs_the_reason_once(tmp_path, monkeypatch, vision, instructions, reason):
+    monkeypatch.setattr(torch.backends.cpu, "get_cpu_capability", lambda: instructions)
     backbone = clip(tmp_path, vision, "int8")
     with capture_logs() as lines:
         found = backbone.encode_images(PIXELS[:1])
@@ -195,9 +201,9 @@ def test_without_kernels_fp32_takes_over_and_logs_the_reason_once(tmp_path: Path
     assert line["event"].startswith("images are encoded in fp32") and reason in line["reason"]
 
 
-def test_weights_are_packed_once_and_for_the_tokens_of_their_tower(monkeypatch) -> None:
-    pack, shapes = torch.ops.onednn.qconv_prepack, []
-    monkeypatch.setattr(torch.ops.onednn, "qconv_prepack", lambda *given: shapes.append(given[-1]) or pack(*given))
-    kernel = Kernel(torch.ones(32, 64), torch.ones(32), torch.zeros(32))
-    assert all((kernel(np.ones((1, 50, 64), "u1")) == 64).all() for _ in range(2))
-    assert shapes == [[1, 64, 1, 50]]
+def test_without_int8_bf16_takes_over_where_it_is_fast(tmp_path, monkeypatch):
+    monkeypatch.setattr(device, "has_fast_bf16", lambda _: True)
+    ours, auto = (clip(tmp_path, "ResNet", name) for name in ("int8", "auto"))
+    with capture_logs() as lines:
+        assert torch.equal(ours.encode_images(PIXELS[:1]), auto.encode_images(PIXELS[:1]))
+    assert (ours.image_variant, lines) == ("bf16", [])

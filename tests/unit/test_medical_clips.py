@@ -185,15 +185,6 @@ def test_without_inspection_a_tower_has_neither_and_says_why(biomedclip):
     assert "inspect_tower: true" in why_no_blocks(ours, "it")
 
 
-@pytest.mark.parametrize(
-    ("kind", "norm", "expected"),
-    [("Mlp", None, True), ("Mlp", torch.nn.LayerNorm, False), ("SwiGLU", None, False), ("GluMlp", None, False)],
-)
-def test_int8_expects_both_signs_after_a_gate_or_a_norm(kind, norm, expected):
-    block = torch.nn.ModuleDict({"mlp": getattr(timm.layers, kind)(4, 8, norm_layer=norm)})
-    assert _int8._follows_gelu(torch.nn.Sequential(block), "0.mlp.fc2") == expected
-
-
 def test_a_file_or_a_folder_without_a_text_tower_is_refused_for_that(tmp_path):
     save_file({"patch_embed.proj.weight": torch.zeros(4, 3, 2, 2)}, file := tmp_path / "model.safetensors")
     with pytest.raises(ConfigError, match="has no text tower"):

@@ -94,7 +94,10 @@ def test_answers_have_the_bits_of_predict_also_when_requests_share_a_batch(model
     variant = model.partition(" in ")[2]
     monkeypatch.setattr("quorate.compute.device.has_fast_bf16", lambda _: variant != "int8")
     params = {"model": "mini", "weights": str(mini), "quick_gelu": False}
-    backbone = {"name": "open_clip", "params": params | {"precision": "int8" if variant else "fp32"}}
+    backbone = {
+        "name": "open_clip",
+        "params": params | {"precision": {"": "fp32", "bf16": "auto", "int8": "int8"}[variant]},
+    }
     method = {"name": "fedavg", "params": {"adapter": "lora", "lr": 0.01}} if model == "lora" else {"name": "logistic"}
     run = trained(tmp_path, method=method, model={"backbone": backbone, "inner_blocks": model != "lora"})
     files = [path.read_bytes() for path in sorted((tmp_path / "images/flat").glob("*/000.png"))] + [file_of("jpeg")]

@@ -127,15 +127,20 @@ class _Result:
 class BackboneCache(FeatureCache):
     """A cache that also finds an embedding as the first part of a feature with inner blocks, which has the same bits.
 
-    variant: the `image_variant` of the backbone, whose images have a file of their own.
+    variant: the `image_variant` of the backbone, whose images have a file of their own. For int8, features in bf16
+    serve too, because they are nearer to fp32.
     """
 
     def __init__(self, folder: Path, backbone: Backbone, variant: str = "") -> None:
         name = digest(canonical([backbone.fingerprint, variant])) if variant else backbone.fingerprint
         super().__init__(folder, name)
-        self._backbone, self._longer = backbone, None
+        self._backbone = backbone
+        self._others = list[BackboneCache]()
         if isinstance(backbone, Clip) and inner_blocks(backbone).numbers:
-            self._longer = BackboneCache(folder, WithStatistics(backbone), variant)
+            self._others.append(BackboneCache(folder, WithStatistics(backbone), variant))
+        if variant == "int8":
+            finer = BackboneCache(folder, backbone, "bf16")
+            self._others += [finer, *finer._others]
 
     @contextmanager
     def reading(self) -> Iterator[Read]:
@@ -143,8 +148,9 @@ class BackboneCache(FeatureCache):
 
         def read(keys: Iterable[str], size: int) -> dict[str, bytes]:
             found = own(wanted := list(keys), size)
-            if self._longer and (images := [key for key in wanted if key.startswith(IMAGE) and key not in found]):
-                found |= self._longer._first_parts(images, size)
+            for other in self._others:
+                if images := [key for key in wanted if key.startswith(IMAGE) and key not in found]:
+                    found |= other._first_parts(images, size)
             return found
 
         with super().reading() as own:

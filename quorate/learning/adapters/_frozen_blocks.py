@@ -16,8 +16,8 @@ from quorate.compute.tensors import Tensors
 from quorate.data.encoding.tensor_cache import cache_of
 from quorate.learning.setting import Setting
 from quorate.learning.training import one_thread
+from quorate.models._fewer_copies import with_fewer_copies
 from quorate.models._module_copies import replaced
-from quorate.models._packed import packed
 
 BLOCK = r"(transformer\.resblocks|trunk\.blocks|layer\d)\.\d+"
 """Names of the blocks of open_clip's vision transformers, of timm's, and of open_clip's ResNets."""
@@ -63,7 +63,7 @@ class FrozenBlocks:
     def _compute(self, image: torch.Tensor) -> torch.Tensor:
         """One image at a time and in fp32, so that the bits do not depend on the batch or the model that came first."""
         try:
-            packed(replaced(self._tower, {self._next: _Stop()}))(image[None])
+            with_fewer_copies(replaced(self._tower, {self._next: _Stop()}))(image[None])
         except _Stopped as stopped:
             return stopped.x
         raise AssertionError(f"the tower does not use its block {self._next}")

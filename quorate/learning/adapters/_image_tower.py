@@ -36,8 +36,8 @@ def image_tower(setting: Setting) -> nn.Module:
 
 
 def precision_for(asked: Precision, setting: Setting) -> Precision:
-    """Return the precision of a TowerModel. `auto` stays only if the backbone has chosen bf16 for its device."""
-    return "bf16" if asked == "auto" and getattr(setting.vision, "image_variant", "") != "bf16" else asked
+    """Return the precision of a TowerModel. `auto` stays only if the backbone rounds on its device, to bf16 or int8."""
+    return "bf16" if asked == "auto" and not getattr(setting.vision, "image_variant", "") else asked
 
 
 def precision_warnings(precision: Precision, setting: Setting) -> Iterator[str]:
