@@ -16,8 +16,9 @@ from quorate.schemas.errors import RunFailed
 from quorate.schemas.events import AcceptedEvent, AnsweredEvent, AskedEvent, ClosedEvent, Update, of_type
 from quorate.schemas.from_events._questions import Answers
 from quorate.schemas.from_events._reliability import ReportedDoubt
-from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.evaluations import Evaluations, mean
 from quorate.schemas.from_events.headline import headline_at
+from quorate.schemas.from_events.near_copies import stated
 from quorate.schemas.from_events.overall import noisy_scores_at, overall_at
 from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.from_events.ranking import ranking_at
@@ -88,12 +89,25 @@ def privacy(events: Iterable[Event]) -> dict[int, PrivacySpent]:
 
 def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
     """The fields of a report that say how good one version is."""
+    headline = headline_at(evaluations, version)
+    found = _scores_at(stated(evaluations, version), version)
+    if headline.unstated == "near_copies":
+        found["not_compared"] = headline.reason
+    return found | {
+        "headline": headline,
+        "scored_with": evaluations.scored_with(version),
+        "trust": trust_at(evaluations, version),
+    }
+
+
+def _scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
+    """Those that stay empty if near copies forbid a score."""
     answers = Answers(evaluations, version)
     return {
         "version": version,
         "early": evaluations.early_start.model_at(version),
-        **_accuracies(evaluations, version),
-        "scored_with": evaluations.scored_with(version),
+        "accuracy": evaluations.report(version),
+        "overall": overall_at(evaluations, version) if evaluations.objective == "single_label" else None,
         "ranking": ranking_at(evaluations, version),
         "retrieval": retrieval_at(evaluations, version),
         "central_test": central_test_at(evaluations, version),
@@ -104,7 +118,6 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
         "change": answers.change(),
         "tuning": answers.tuning(),
         "noisy_scores": noisy_scores_at(evaluations, version),
-        "trust": trust_at(evaluations, version),
         "review": review_at(evaluations, version),
         "untested": untested_in(evaluations),
         "scores": evaluations.scores(version),
@@ -113,17 +126,6 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
         "visitors": VisitorsChoice(evaluations, version).for_report(),
         "reliability": ReportedDoubt(evaluations, version).for_report(),
     }
-
-
-def _accuracies(evaluations: Evaluations, version: int) -> dict[str, Any]:
-    """The headline, and the other figures over all owners. They all go if near copies forbid a score."""
-    headline = headline_at(evaluations, version)
-    accuracy = evaluations.report(version)
-    overall = overall_at(evaluations, version) if evaluations.objective == "single_label" else None
-    if headline.unstated == "near_copies":
-        accuracy = accuracy.model_copy(update={"mean": None, "worst": None})
-        overall = None
-    return {"headline": headline, "accuracy": accuracy, "overall": overall}
 
 
 def at_version(report: Report, events: Collection[Event], version: int) -> Report:
@@ -137,12 +139,12 @@ def _best(best: dict[str, Any], evaluations: Evaluations) -> Best:
     if evaluations.score != "accuracy":
         best = best | {"score": evaluations.score, "validation": evaluations.validation_score(best["version"]) or 0.0}
     version = best["version"]
-    scores = _accuracies(evaluations, version)
+    accuracies = stated(evaluations, version).at(version)
     return Best(
         **best,
-        headline=scores["headline"],
-        mean=scores["accuracy"].mean,
-        held_out=dict(evaluations.at(version).held_out),
+        headline=headline_at(evaluations, version),
+        mean=mean(accuracies.clients.values()),
+        held_out=dict(accuracies.held_out),
         left_out=evaluations.left_out(version),
     )
 
@@ -184,7 +186,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
     started, finished, lagged = totals.started, totals.finished, totals.lags
     if not totals.counts["started"] or finished is None:
         raise RunFailed(f"run {run} has not ended", hint=Command("run", Flag("resume", run)))
-    of_scores = (*tuning.warnings(events, totals), *new_owners.warnings(totals.evaluations, totals.version))
+    of_scores = (*tuning.warnings(events, totals), *new_owners.warnings(stated(totals.evaluations), totals.version))
     return Report(
         run=run,
         status=finished.status,

@@ -12,15 +12,15 @@ from quorate.schemas.scores._paired import (
     RISK_OF_DETAILS,
     RISK_OF_MEANS,
     Asked,
-    Difference,
     Paired,
     difference,
     quantile,
     shared,
+    tested,
 )
-from quorate.schemas.scores.benefit import Baselines, Benefit, Change, Gain, Question, gains
+from quorate.schemas.scores.benefit import Baselines, Benefit, Change, Gain, OverallGain, Question
 from quorate.schemas.scores.class_scores import Predictions, class_scores, class_totals
-from quorate.schemas.scores.intervals import effective_size
+from quorate.schemas.scores.intervals import Z, effective_size
 from quorate.schemas.scores.overall import has_lost
 
 if TYPE_CHECKING:
@@ -67,15 +67,16 @@ class Answers:
             return None
         evaluations = self.evaluations
         personal = self.question("personal") if "personal" in self._pairs else None
-        gained = personal or self.question(self._first)
-        overall, clients = gains(self.baselines, evaluations.examples)
+        asked: Asked = "personal" if personal else self._first
+        gained, owners = self.question(asked), dict(sorted(self.baselines.items()))
         predictions = {o: Predictions.model_validate(p) for o, p in self._reported("personal_predictions").items()}
         together = class_scores(evaluations.classes, list(predictions.values()))
         return Benefit(
             baseline=evaluations.method if profile_of(evaluations.method).baseline else "",
             balanced=self.is_balanced,
-            mean=_with_margin(overall, gained.mean),
-            clients={name: _with_margin(gain, gained.owners.get(name)) for name, gain in clients.items()},
+            overall=self._overall(asked),
+            mean=Gain.of(list(owners.values()), gained.mean),
+            clients={name: Gain.of([own], gained.owners.get(name)) for name, own in owners.items()},
             never_found=tuple(c.name for c in together if c.images and not c.recall),
             lost={owner: lost for owner in sorted(predictions) if (lost := self._lost(owner, predictions[owner]))},
             own_images=self.question("own_images"),
@@ -84,6 +85,21 @@ class Answers:
             personal=personal,
             counting_images=tuple(sorted(self._with_baseline_only)),
         )
+
+    def _overall(self, asked: Asked) -> OverallGain | None:
+        """None where only a mean over owners can be known: no AUC, recall or balanced accuracy adds up over them."""
+        is_whole = self._pairs.get(asked, {}).keys() == self._reported("accuracy").keys()
+        if self.is_balanced or self.evaluations.objective != "single_label" or not (is_whole and asked in self._pairs):
+            return None
+        parts = self._parts(asked)
+        found = difference(parts, Z, by_images=True)
+        images = sum(part.images for part in parts)
+        return OverallGain(images=images, alone=found.before, joined=found.after, gain=tested(parts)[0])
+
+    def _parts(self, asked: Asked) -> list[Paired]:
+        """The owners' answers as they enter a mean."""
+        pairs = self._pairs[asked]
+        return [shared(pair, min(len(pairs), self._sharing.get(name, 1))) for name, pair in pairs.items()]
 
     def _lost(self, owner: str, personal: Predictions) -> tuple[str, ...]:
         """The classes that an owner's personal model finds clearly less often than the joint model."""
@@ -140,8 +156,7 @@ class Answers:
         pairs = self._pairs.get(asked)
         if not pairs:
             return Question(not_asked=self._why_not(asked))
-        parts = [shared(pair, min(len(pairs), self._sharing.get(name, 1))) for name, pair in pairs.items()]
-        mean = difference(parts, quantile(RISK_OF_MEANS, len(self._pairs)))
+        mean = difference(self._parts(asked), quantile(RISK_OF_MEANS, len(self._pairs)))
         owners = {name: difference([pair], self._z_of_details) for name, pair in pairs.items()}
         models = max(pair.models for pair in pairs.values())
         return Question(mean=mean, owners=owners if len(pairs) > 1 else dict.fromkeys(pairs, mean), models=models)
@@ -228,10 +243,6 @@ class Answers:
 
     def _reported(self, fact: str) -> dict[str, Any]:
         return self.evaluations.reported(self.version, fact)
-
-
-def _with_margin(gain: Gain, answer: Difference | None) -> Gain:
-    return gain.model_copy(update={"margin": answer.margin}) if answer else gain
 
 
 def _first_true(reasons: Mapping[str, object]) -> str:

@@ -4,7 +4,7 @@ from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.measure import measure_at
 from quorate.schemas.from_events.near_copies import near_copies_at
 from quorate.schemas.from_events.overall import noisy_counts_at, overall_at
-from quorate.schemas.from_events.ranking import mean_auc_at
+from quorate.schemas.from_events.ranking import mean_auc_at, tally_at
 from quorate.schemas.from_events.retrieval import retrieval_at
 from quorate.schemas.scores.headline import Headline
 from quorate.schemas.scores.intervals import Estimate
@@ -43,7 +43,9 @@ def _exact(evaluations: Evaluations, version: int, within_owners: bool) -> Headl
     else:
         return None
     units = min(images, evaluations.units(version, tested))
-    return Headline(measure=measure, score=score, images=images, units=units, zero_shot=zero_shot)
+    is_counted = tested.keys() <= evaluations.predictions.get(version, {}).keys()
+    commonest = tally_at(evaluations, version).commonest if is_counted else None
+    return Headline(measure=measure, score=score, images=images, units=units, zero_shot=zero_shot, commonest=commonest)
 
 
 def _noisy(counts: dict[str, NoisyCounts]) -> Headline:

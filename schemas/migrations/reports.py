@@ -4,7 +4,10 @@ import re
 from collections.abc import Iterator
 
 from quorate.schemas.scores._paired import RISK_OF_DETAILS, Asked, Difference, quantile
-from quorate.schemas.scores.benefit import Benefit, Gain, Question, Z
+from quorate.schemas.scores.benefit import Benefit, Gain, Question
+
+Z = 1.96
+"""The standard errors in the margins of such reports."""
 
 
 def former_disclosures(code_version: str) -> Iterator[str]:

@@ -1,19 +1,16 @@
 """What an owner gains by joining: its test accuracy with the federation's model, beside what it has without."""
 
 import operator
-from collections.abc import Iterable, Mapping, Sequence
-from math import sqrt
+from collections.abc import Iterable, Sequence
 from statistics import fmean
 
 from pydantic import Field
 
 from quorate.schemas.base import Frozen, Label, Name
-from quorate.schemas.scores._paired import Difference
+from quorate.schemas.scores._paired import WIDEST, Difference
 from quorate.schemas.scores.class_changes import ClassChanges
 from quorate.schemas.scores.class_scores import Share
-
-Z = 1.96
-"""The normal quantile of a 95 % interval."""
+from quorate.schemas.scores.intervals import Estimate
 
 
 class _Accuracies(Frozen):
@@ -45,15 +42,20 @@ class Gain(_Accuracies):
     margin: float = Field(description="half the width of the interval of the gain, as in `Difference`")
 
     @classmethod
-    def of(cls, owners: Sequence[Baselines], images: float) -> "Gain":
-        """The mean over owners with so many test images in all, and a 95 % interval that stands by itself.
-
-        Two more images on which the models differ keep the interval from vanishing if there are none.
-        """
+    def of(cls, owners: Sequence[Baselines], answer: Difference | None) -> "Gain":
+        """The mean over owners, with the margin of the answer to their question."""
         means = {name: _mean(getattr(owner, name) for owner in owners) for name in _Accuracies.model_fields}
-        variance = sum(owner.variance for owner in owners) / len(owners) ** 2 + 2 / max(1.0, images) ** 2
         gain = round(fmean(owner.federation - owner.alone for owner in owners), 6)
-        return cls.model_validate(means | {"gain": gain, "margin": Z * sqrt(variance)})
+        return cls.model_validate(means | {"gain": gain, "margin": answer.margin if answer else WIDEST})
+
+
+class OverallGain(Frozen):
+    """The gain of joining over all test images. As in the headline, each image counts the same."""
+
+    images: int = Field(description="number of test images")
+    alone: Share = Field(description="the accuracy if each owner uses a model of its own images, 0 to 1")
+    joined: Share = Field(description="the same with the personal models, or else with the joint one, 0 to 1")
+    gain: Estimate = Field(description="joined minus alone, -1 to 1, with a 95 % interval that stands by itself")
 
 
 class Question(Frozen):
@@ -80,6 +82,9 @@ class Benefit(Frozen):
 
     balanced: bool = Field(False, description="whether all classes of an owner count the same in these accuracies")
     baseline: str = Field("", description="the method, if it is a baseline and no federation")
+    overall: OverallGain | None = Field(
+        None, exclude_if=operator.not_, description="null unless all owners were compared by their plain accuracy"
+    )
     mean: Gain
     clients: dict[Name, Gain]
     never_found: tuple[Label, ...] = Field((), description="classes of which no personal model finds a test image")
@@ -101,13 +106,6 @@ class Benefit(Frozen):
     counting_images: tuple[Name, ...] = Field(
         (), exclude_if=operator.not_, description="owners whose intervals treat each image as a patient"
     )
-
-
-def gains(owners: Mapping[str, Baselines], images: Mapping[str, float]) -> tuple[Gain, dict[str, Gain]]:
-    """The mean gain, and that of each owner, sorted by name. images: their numbers of test images."""
-    names = sorted(owners)
-    mean = Gain.of([owners[name] for name in names], sum(images.get(name, 0) for name in names))
-    return mean, {name: Gain.of([owners[name]], images.get(name, 0)) for name in names}
 
 
 def _mean(values: Iterable[float | None]) -> float | None:

@@ -1,6 +1,7 @@
 """A run and `evaluate` give the same figures and intervals for the same predictions."""
 
 import csv
+import re
 from pathlib import Path
 
 import numpy as np
@@ -13,8 +14,9 @@ from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.ranking import classes_at
 from quorate.schemas.scores._doubt import Confidence
+from quorate.schemas.scores._trust import FOUND, SEARCHED
 from tests.support.findings import FINDINGS
-from tests.support.site_federation import TOY
+from tests.support.site_federation import TOY, command
 
 pytestmark = pytest.mark.slow
 
@@ -56,6 +58,7 @@ def ran_and_evaluated(objective, unit, owners):
         writer.writeheader()
         writer.writerows(table)
     params = {"file": "labels.csv"} | ({"label_columns": list(FINDINGS)} if objective == "multi_label" else {})
+    params |= {"columns": {"group": "group"}} if unit == "patient" else {}
     experiment = {
         "name": "r", "objective": objective, "data": {"name": "csv", "params": params}, "model": TOY,
         "method": "logistic", "use_all_labels": False, "evaluate": {"personal": False, "alone": False, "every": 0},
@@ -97,3 +100,16 @@ def test_both_count_the_frames_of_a_video_once():
     result, evaluation = ran_and_evaluated("single_label", "video", owners=1)
     assert (result.headline.images, result.headline.units) == (120, pytest.approx(40))
     assert (evaluation.headline.units, evaluation.headline.score) == (result.headline.units, result.headline.score)
+
+
+@pytest.mark.parametrize("objective", ["single_label", "multi_label"])
+def test_a_run_with_too_many_near_copies_states_no_score_anywhere(objective, monkeypatch):
+    monkeypatch.setattr("quorate.workers.scoring._copy_search._metrics", lambda *_: {SEARCHED: 40.0, FOUND: 40.0})
+    result, _ = ran_and_evaluated(objective, "image", owners=3)
+    assert result.headline.unstated == "near_copies" and result.details.best.mean is None
+    assert (result.auc, result.accuracy, result.confusion, result.history) == (None, None, None, [])
+    assert [row["accuracy"] for row in result.clients] == [None] * 3
+    report = command("report", "r", "--verbose").output
+    print(report)
+    assert "near copy" in report and not re.search(r"\d+(\.\d)?(-| to )\d+(\.\d)?\)", report)
+    assert result.report().is_file()
