@@ -230,7 +230,8 @@ def evaluate(
         folder = attaching.folder_for(models[0]) if attach else None
         found = evaluation.evaluate(models, _labelled(images), choices, [by] if isinstance(by, str) else by, site)
         if folder:
-            print_note(attaching.attach(found, models[0], _labelled(images), folder, is_unseen=unseen))
+            found = found.model_copy(update={"is_vouched_for": bool(unseen)})
+            print_note(attaching.attach(found, models[0], _labelled(images), folder))
     if html is not None:
         evaluation.write_page(shortened(found, read_short_names(models[0].file.parent)), Path(html).expanduser())
     return found

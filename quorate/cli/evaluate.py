@@ -161,7 +161,8 @@ def _evaluated(
         with showing_encoding(quiet=as_json):
             found = evaluation.evaluate(models, images, choices, by, wanted.site)
         if run:
-            formatting.print_note(attaching.attach(found, models[0], images, run, is_unseen=is_unseen))
+            found = found.model_copy(update={"is_vouched_for": is_unseen})
+            formatting.print_note(attaching.attach(found, models[0], images, run))
         shown = shortened(found, read_short_names(models[0].file.parent))
         can_adapt = models[0].classifier.module.cached and models[0].adapter.facts.objective == "single_label"
     for note in found.notes[len(models[0].notes) :]:  # those on the model are printed already

@@ -235,7 +235,11 @@ def after_result(evaluation: AnyEvaluation) -> str:
     if is_all_seen(evaluation):
         learner = "it or a later version" if _is_version_0(evaluation) else "it"
         return f", but {learner} has learned from these or their groups."
-    return "." if evaluation.seen and evaluation.seen.is_complete else ". It may have learned from some of these."
+    if evaluation.seen and evaluation.seen.is_complete:
+        return "."
+    if evaluation.is_vouched_for:
+        return ". The user states that it has learned from none of these."
+    return ". It may have learned from some of these."
 
 
 def _after_review(review: Review | None) -> str:

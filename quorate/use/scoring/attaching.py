@@ -27,14 +27,11 @@ def folder_for(opened: Opened) -> Path:
     return folder
 
 
-def attach(found: Evaluation | RetrievalEvaluation, opened: Opened, source: Path, run: Path, *, is_unseen: bool) -> str:
-    """Store the result in the folder `run`, and return a note on where reports show it. Raises ConfigError.
-
-    is_unseen: the user states that the model has learned from none of the images.
-    """
+def attach(found: Evaluation | RetrievalEvaluation, opened: Opened, source: Path, run: Path) -> str:
+    """Store the result in the folder `run`, and return a note on where reports show it. Raises ConfigError."""
     name = path_text(source.resolve().name)
     model = scored_model(opened.adapter, opened.file, opened.wanted)
-    attachment = Attachment(model=model, images=name, is_vouched_for=is_unseen, evaluation=found)
+    attachment = Attachment(model=model, images=name, is_vouched_for=found.is_vouched_for, evaluation=found)
     attachments.save(attachment, source, run)
     said = f"attached to run {opened.run}"
     if attachment.is_unseen:
