@@ -17,7 +17,7 @@ from unittest import mock
 import click
 import numpy as np
 
-from benchmarks.scale import made_up
+from benchmarks import made_up
 from quorate.data.encoding._statistics import image_features
 from quorate.use.labelling import opening
 from quorate.use.labelling.session import Session

@@ -9,7 +9,7 @@ On the other five sets, ending early cost nothing on average. The worst single r
 published run with 140 images had every fifth image of trashnet.
 
 Beside a slow owner, two larger sets were measured with masks, in rounds that did not wait (Intel Xeon). 10,000
-images of `benchmarks.scale.made_up` ended after two of its answers, which cost it 1.4 points. The 41 classes of
+images of `benchmarks.made_up` ended after two of its answers, which cost it 1.4 points. The 41 classes of
 `--pool` converge slowly, so that run went on to five answers, and cost it 0.4.
 """
 

@@ -16,7 +16,7 @@ its targets only follow that model's logits, and its label has no effect. The sa
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import product
+from itertools import chain, product
 
 import torch
 from torch.nn import functional
@@ -27,6 +27,7 @@ from quorate.data.encoding.half_features import CHUNK, dense, parts_of
 from quorate.data.encoding.lazy_images import select
 from quorate.learning.linear import losses
 from quorate.learning.linear.folds import learns, votes
+from quorate.learning.linear.inputs import lower_gram
 from quorate.learning.method import Examples
 from quorate.learning.methods._moments import mean_and_covariance, triangle
 
@@ -46,6 +47,12 @@ ROUNDING = 1.2e-7
 
 VARIANCE_FLOOR = 0.1
 """What is added to the variance of a number before it is standardised, as a share of the mean variance."""
+
+COLUMNS = 128
+"""A job on the CPU takes as many candidates as have about so many logits per image. So one owner uses all threads."""
+
+BLOCK = 2**17
+"""Logits that take their proximal step at a time on the CPU. Beyond its cache, the step takes three times as long."""
 
 
 Parts = Sequence[torch.Tensor]
@@ -178,19 +185,24 @@ class Solver:
         old = [kept[name] if kept else heads[0].new_zeros(len(examples), count, classes) for name in names]
         new, changes = [t.clone() for t in old], [torch.zeros_like(head, dtype=torch.float64) for head in heads]
 
-        def of_chunk(images: Examples, some: torch.Tensor) -> Parts:
-            rows, before = _rows(images.x, self.widths), torch.stack([t[some] for t in old])
-            logits, own_folds = _logits(rows, heads), None if folds is None else folds[some]
-            after = self._step(before if kept else logits, logits, images.y, weights, own_folds)
+        def of_group(rows: Parts, y: torch.Tensor, some: torch.Tensor, group: slice) -> tuple[slice, Parts]:
+            logits = _logits(rows, heads, group)
+            before = torch.stack([t[some, group] for t in old])
+            learning = self._learns(folds, some)[:, group]
+            after = self._step(before if kept else logits, logits, y, weights, learning=learning, group=group)
             for targets, own in zip(new, after, strict=True):
-                targets.index_copy_(0, some, own)
-            steps = (one.double() - other.double() for one, other in zip(after, before, strict=True))
-            return [torch.einsum("nck,nd->kcd", step, z.double()) for step, z in zip(steps, rows, strict=True)]
+                targets[some, group] = own
+            steps = (one.double().sub_(other) for one, other in zip(after, before, strict=True))
+            return group, [torch.einsum("nck,nd->kcd", step, z.double()) for step, z in zip(steps, rows, strict=True)]
+
+        def of_chunk(images: Examples, some: torch.Tensor) -> list[tuple[slice, Parts]]:
+            return _for_groups(partial(of_group, _rows(images.x, self.widths), images.y, some), heads)
 
         pairs = zip(_split(examples), torch.split(places, CHUNK), strict=True)
-        for of_parts in _computed((partial(of_chunk, *pair) for pair in pairs), weights.device):
+        of_chunks = _computed((partial(of_chunk, *pair) for pair in pairs), weights.device)
+        for group, of_parts in chain.from_iterable(of_chunks):
             for change, more in zip(changes, of_parts, strict=True):
-                change.add_(more)
+                change[:, group].add_(more)
         sent = dict(zip(self.names(PRODUCTS), (change.to(dtype).contiguous() for change in changes), strict=True))
         return sent, dict(zip(names, new, strict=True))
 
@@ -202,11 +214,15 @@ class Solver:
 
         With the folds of the images, the sums are for each choice of `folds.votes` in place of each model.
         """
-        logits = torch.cat([_logits(rows, heads).mean(dim=0) for rows, _ in chunks(examples, self.widths)])
-        errors, of_images = losses.brier_errors(logits.to(dtype), examples.y, weights.to(dtype))
+
+        def of_group(rows: Parts, y: torch.Tensor, group: slice) -> torch.Tensor:
+            return losses.brier_errors(_logits(rows, heads, group).mean(dim=0).to(dtype), y, weights.to(dtype))
+
+        of_chunks = (_for_groups(partial(of_group, *chunk), heads) for chunk in chunks(examples, self.widths))
+        errors = torch.cat([torch.cat(of_groups, dim=1) for of_groups in of_chunks])
         if folds is not None:
             errors = (votes(folds).to(dtype) @ errors.view(len(folds), self.models, len(self.grid))).flatten(1)
-        return of_images @ errors
+        return errors.sum(dim=0)
 
     def fit(self, grams: Parts, sums: Tensors, start: Parts, step: float = 1.0) -> Parts:
         """The candidates that fit the targets best. grams: Z^T Z of each part. start: as for `first_heads`."""
@@ -220,21 +236,28 @@ class Solver:
             known = self.regressions[name] = Regression(gram, start, self.penalties, standardised=part > 0, step=step)
         return known.heads(sums.reshape(-1, len(self.grid), len(gram)), self.priors).float().reshape(sums.shape)
 
+    def _learns(self, folds: torch.Tensor | None, places: torch.Tensor) -> torch.Tensor:
+        """Whether each candidate learns from the images at these places: bool (N, C)."""
+        if folds is None:
+            return places.new_ones(len(places), self.count, dtype=torch.bool)
+        return learns(folds[places]).repeat_interleave(len(self.grid), dim=1)
+
     def _step(
         self, targets: torch.Tensor, logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor,
-        folds: torch.Tensor | None,
+        *, learning: torch.Tensor, group: slice,
     ) -> torch.Tensor:  # fmt: skip
-        """The next targets (parts, N, C, K). logits: what the server has made of the present ones.
+        """The next targets (parts, N, C, K) of a group. logits: what the server has made of the present ones.
 
         The loss sees only the mean over the parts, so its proximal step moves all parts by the same amount.
         """
-        rho = logits.new_tensor([[penalty.rho] for penalty, _ in self.grid * self.models])
+        rho = logits.new_tensor([[penalty.rho] for penalty, _ in self.grid * self.models])[group]
         reflected = 2 * logits - targets
         mean = reflected.mean(dim=0)
-        moved = losses.proximal_step(mean, y, weights, rho)
-        if folds is not None:
-            moved = torch.where(learns(folds).repeat_interleave(len(self.grid), dim=1)[:, :, None], moved, mean)
-        return targets + RELAXATION * (reflected - mean + moved - logits)
+        size = max(1, BLOCK // mean.shape[1:].numel() if mean.is_cpu else len(y))
+        blocks = zip(mean.split(size), y.split(size), strict=True)
+        moved = torch.cat([losses.proximal_step(*block, weights, rho) for block in blocks])
+        moved = torch.where(learning[:, :, None], moved, mean)
+        return reflected.sub_(mean).add_(moved).sub_(logits).mul_(RELAXATION).add_(targets)
 
 
 def turned(before: Parts, after: Parts, grams: Parts, *, are_labels: bool = False) -> torch.Tensor:
@@ -277,8 +300,16 @@ def second_moments(examples: Examples, widths: Sequence[int], dtype: torch.dtype
 
 
 def _gram(z: torch.Tensor) -> torch.Tensor:
-    precise = z.double()
-    return precise.T @ precise
+    """Z^T Z, of which only the upper triangle is valid."""
+    return lower_gram(z.double().T).T
+
+
+def _for_groups[T](job: Callable[[slice], T], heads: Parts) -> list[T]:
+    """The results of a job for each group of candidates. The groups do not depend on the number of threads."""
+    classes, count, _ = heads[0].shape
+    size = max(1, COLUMNS // classes) if heads[0].is_cpu else count
+    jobs = (partial(job, slice(start, start + size)) for start in range(0, count, size))
+    return list(_computed(jobs, heads[0].device))
 
 
 def _computed[T](jobs: Iterable[Callable[[], T]], device: torch.device) -> Iterator[T]:
@@ -298,6 +329,7 @@ def _rows(x: torch.Tensor, widths: Sequence[int], dtype: torch.dtype = torch.flo
     return [functional.pad(unit, (0, 1), value=1.0) for unit in units]
 
 
-def _logits(rows: Parts, heads: Parts) -> torch.Tensor:
-    """(parts, N, C, K)."""
-    return torch.stack([torch.einsum("nd,kcd->nck", z, head).contiguous() for z, head in zip(rows, heads, strict=True)])
+def _logits(rows: Parts, heads: Parts, group: slice) -> torch.Tensor:
+    """Those of a group of candidates: (parts, N, C, K)."""
+    weights = (head[:, group].transpose(0, 1) for head in heads)
+    return torch.stack([torch.tensordot(z, w, dims=([1], [2])) for z, w in zip(rows, weights, strict=True)])

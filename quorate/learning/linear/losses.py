@@ -9,7 +9,7 @@ from torch.nn import functional
 
 from quorate.schemas.objective import ABSENT, PRESENT, UNKNOWN
 
-NEWTON_STEPS = 8
+HALLEY_STEPS = 5
 """Enough for 1,000 classes."""
 
 BINARY_STEPS = 16
@@ -37,27 +37,33 @@ def proximal_step(logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor, 
     return proximal_log_odds(logits, (y == PRESENT)[:, None], _label_weights(y, weights)[:, None] / rho)
 
 
-def brier_errors(logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
-    """Return the squared errors of the probabilities (N, C), and the weight (N,) that each image still needs."""
+def brier_errors(logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor) -> torch.Tensor:
+    """Return the weighted squared errors of the probabilities: (N, C)."""
     if y.dim() == 1:
         errors = logits.softmax(dim=2) - functional.one_hot(y, len(weights))[:, None]
-        return errors.square().sum(dim=2), weights[y]
+        return weights[y, None] * errors.square().sum(dim=2)
     errors = logits.sigmoid() - (y == PRESENT).float()[:, None]
-    return (_label_weights(y, weights)[:, None] * errors.square()).sum(dim=2), weights.new_ones(len(y))
+    return (_label_weights(y, weights)[:, None] * errors.square()).sum(dim=2)
 
 
 def proximal_logits(logits: torch.Tensor, labels: torch.Tensor, sizes: torch.Tensor) -> torch.Tensor:
     """The s with the least size * cross_entropy(s, label) + |s - logits|^2 / 2. labels: one-hot. Classes come last.
 
     With u = size * softmax(s), it is s = a - u for a = logits + size * label. So u + log u = a - level, at the level
-    for which u sums to the size. Newton's method finds that level, from one that is too low.
+    for which u sums to the size. Halley's method finds that level, from one that is too low. Its steps are kept to
+    twice those of Newton's method, because longer ones overshoot.
     """
     pulled = logits + sizes * labels
-    wanted = pulled - pulled.amax(dim=-1, keepdim=True) + sizes + sizes.log()
-    for _ in range(NEWTON_STEPS):
+    wanted = pulled - pulled.amax(dim=-1, keepdim=True) + (sizes + sizes.log())
+    for _ in range(HALLEY_STEPS):
         u = _wright_omega(wanted)
-        wanted = wanted - (u.sum(dim=-1, keepdim=True) - sizes) / (u / (1 + u)).sum(dim=-1, keepdim=True)
-    return pulled - _wright_omega(wanted)
+        inverse = (1 + u).reciprocal_()
+        excess = u.sum(dim=-1, keepdim=True) - sizes
+        slope = u.mul_(inverse).sum(dim=-1, keepdim=True)
+        bend = u.mul_(inverse.square_()).sum(dim=-1, keepdim=True) / slope
+        newton = excess / slope
+        wanted -= newton / (1 - bend * newton / 2).clamp(min=0.5)
+    return pulled.sub_(_wright_omega(wanted))
 
 
 def proximal_log_odds(odds: torch.Tensor, has: torch.Tensor, sizes: torch.Tensor) -> torch.Tensor:
@@ -81,8 +87,11 @@ def _label_weights(y: torch.Tensor, weights: torch.Tensor) -> torch.Tensor:
 
 
 def _wright_omega(x: torch.Tensor) -> torch.Tensor:
-    """The u with u + log u = x: an estimate within 2 %, and one step of Newton's method."""
+    """The u with u + log u = x: an estimate within 2 %, and one step of Newton's method.
+
+    Only the absolute error of a tiny u matters. So this avoids `log1p` and `softplus`, which take ten times as long.
+    """
     x = x.clamp(min=-40)
-    soft = functional.softplus(x)
-    u = soft * (1 - soft.log1p() / (2 + soft))
-    return u * (1 + x - u.log()) / (1 + u)
+    soft = torch.maximum(x, x.clamp(max=20).exp_().add_(1).log_()).clamp_(min=1e-20)
+    u = torch.addcdiv(soft, (1 + soft).log_().mul_(soft), 2 + soft, value=-1)
+    return x.sub_(u.log()).add_(1).mul_(u).div_(u.add_(1))

@@ -7,7 +7,6 @@ accuracies only serve to compare models with each other.
 
 import json
 import math
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -62,7 +61,8 @@ def files(folder: Path, owners: Any, labels: Any) -> list[Path]:
 
 def backbone(folder: Path) -> dict[str, Any]:
     """Return what an experiment needs as `model.backbone`."""
-    return {"name": "open_clip", "params": {"weights": str(folder.absolute() / "tower")}}
+    as_cached = {"precision": "fp32", "reduced_decoding": False}  # others would not find the made-up features
+    return {"name": "open_clip", "params": {"weights": str(folder.absolute() / "tower"), **as_cached}}
 
 
 def features_in(folder: Path) -> Features:
@@ -110,8 +110,3 @@ def _write_tower(folder: Path) -> None:
     torch.manual_seed(0)
     model = open_clip.CLIP(**config, init_logit_scale=math.log(117))
     save_file(model.state_dict(), folder / "open_clip_model.safetensors")
-
-
-if __name__ == "__main__":
-    total, class_count, owner_count = map(int, sys.argv[2:])
-    prepare(Path(sys.argv[1]), [total // owner_count] * owner_count, class_count)

@@ -1,0 +1,50 @@
+"""A run at real sites on this machine, which are warm and have their features cached."""
+
+import json
+import tempfile
+import time
+from contextlib import closing
+from pathlib import Path
+
+import yaml
+
+from benchmarks.machine import ROOT
+from benchmarks.stragglers.federation import STARTS_WITHIN_S, Federation
+from benchmarks.timing.sets import EXPERIMENT, Measured, Set
+
+METHOD = "logistic"
+
+
+class _Sites(Federation):
+    """Each owner of a set is a site without masks or noise."""
+
+    def __init__(self, data: Set, root: Path) -> None:
+        super().__init__(ROOT, data.folder / "data", root, (), STARTS_WITHIN_S)
+        self.env |= data.environment
+        self._model = yaml.safe_load((data.folder / EXPERIMENT).read_text(encoding="utf-8"))["model"]
+
+    def start(self) -> None:
+        self.coordinator = self._start_coordinator()
+        self._join(self.sites)
+        self._write_experiment(METHOD)
+        file = self.folder / f"{METHOD}.yaml"
+        experiment = yaml.safe_load(file.read_text(encoding="utf-8"))
+        file.write_text(yaml.safe_dump(experiment | {"model": self._model}), encoding="utf-8")
+        self.command("watch", self.submit("warm-up", METHOD, "rounds.versions=1"))
+
+    def timed_run(self) -> Measured:
+        """The time from `quorate submit` to the first trained model."""
+        self._wait_until_idle()
+        began = time.time()
+        run = self.submit("timed", METHOD)
+        self.command("watch", run)
+        lines = (self.folder / "runs" / run / "journal.jsonl").read_text(encoding="utf-8").splitlines()
+        events = [json.loads(line) for line in lines]
+        first = next(event for event in events if event["event"] == "committed" and event["version"] == 1)
+        return Measured(first["wall"] - began, f"all of it {events[-1]['wall'] - began:.1f} s")
+
+
+def first_model(data: Set) -> Measured:
+    with tempfile.TemporaryDirectory(prefix="quorate-") as root, closing(_Sites(data, Path(root))) as sites:
+        sites.start()
+        return sites.timed_run()
