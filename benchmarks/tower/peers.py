@@ -6,6 +6,8 @@ processor. On Linux, a processor with VNNI can stand in for one that has only AV
 
     cc -shared -fPIC -o without_vnni.so benchmarks/tower/without_vnni.c
     LD_PRELOAD=$PWD/without_vnni.so python -m benchmarks.tower.peers IMAGES
+
+Without VNNI, the peers' errors include sums that saturate. Weights of 7 bits would avoid that, at the same speed.
 """
 
 import os
@@ -89,24 +91,23 @@ def exported(clip: Clip, folder: Path, paths: Sequence[Path]) -> Path:
 
 
 def with_onnx_runtime(model: Path) -> Runtime:
-    """Its dynamic int8. Without VNNI, the weights have 7 bits, so that no sum saturates."""
-    file = model.with_name(f"dynamic-{has_vnni()}.onnx")
+    """Its dynamic int8."""
+    file = model.with_name("dynamic.onnx")
     if not exists(file):
         quantization = import_module("onnxruntime.quantization")
         quantization.shape_inference.quant_pre_process(model, file)
-        quantization.quantize_dynamic(file, file, ["MatMul", "Gemm"], per_channel=True, reduce_range=not has_vnni())
+        quantization.quantize_dynamic(file, file, ["MatMul", "Gemm"], per_channel=True)
     return onnx_runtime(file, "")
 
 
 def with_openvino(model: Path, calibrating: Array) -> Runtime:
-    """NNCF's calibration with SmoothQuant, which is its fastest int8. It too needs 7 bits without VNNI."""
+    """NNCF's calibration with SmoothQuant, which is its fastest int8."""
     nncf, openvino = import_module("nncf"), import_module("openvino")
     core = openvino.Core()
-    file = model.with_name(f"calibrated-{has_vnni()}.xml")
+    file = model.with_name("calibrated.xml")
     if not exists(file):
         batches = np.split(calibrating, len(calibrating) // BATCH)
-        safe = None if has_vnni() else nncf.AdvancedQuantizationParameters(overflow_fix=nncf.OverflowFix.ENABLE)
-        options = {"model_type": nncf.ModelType.TRANSFORMER, "subset_size": len(batches), "advanced_parameters": safe}
+        options = {"model_type": nncf.ModelType.TRANSFORMER, "subset_size": len(batches)}
         openvino.save_model(nncf.quantize(core.read_model(model), nncf.Dataset(batches), **options), file)
     threads = torch.get_num_threads()
     compiled = core.compile_model(file, "CPU", {"NUM_STREAMS": threads, "INFERENCE_NUM_THREADS": threads})
