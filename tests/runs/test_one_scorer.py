@@ -1,6 +1,7 @@
 """A run and `evaluate` give the same figures and intervals for the same predictions."""
 
 import csv
+import json
 import re
 from pathlib import Path
 
@@ -110,6 +111,5 @@ def test_a_run_with_too_many_near_copies_states_no_score_anywhere(objective, mon
     assert (result.auc, result.accuracy, result.confusion, result.history) == (None, None, None, [])
     assert [row["accuracy"] for row in result.clients] == [None] * 3
     report = command("report", "r", "--verbose").output
-    print(report)
     assert "near copy" in report and not re.search(r"\d+(\.\d)?(-| to )\d+(\.\d)?\)", report)
-    assert result.report().is_file()
+    assert not any(own["accuracy"] for own in json.loads(command("report", "r", "--json").stdout)["rounds"])
