@@ -535,7 +535,7 @@ def in_words(experiment: ExperimentJson, policy: Policy | None = None) -> list[s
     return list(map(str, _of_objective(experiment, policy)))
 
 
-def kinds(experiment: ExperimentJson, policy: Policy) -> list[Kind]:
+def kinds(experiment: ExperimentJson, policy: Policy | None) -> list[Kind]:
     """The same in a few words."""
     sent = {row.kind for row in _of_objective(experiment, policy)}
     if experiment.get("objective") == "captions":  # they have no classes, and these rows then hold plain scores

@@ -3,7 +3,7 @@
 from quorate.api.result import Result
 from quorate.infra.terminal.formatting import print_lines, stderr
 from quorate.orchestrator.storage.journal import read_short_names
-from quorate.reports.plain_text import summary_lines
+from quorate.reports.run_screen import summary_lines
 from quorate.reports.screen import Step
 from quorate.schemas.advice import for_caller
 from quorate.schemas.from_events.short_names import shortened

@@ -16,9 +16,9 @@ from quorate.orchestrator.outcome.reviews import with_review
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.reports._sections import verdicts
 from quorate.reports.html.file import notebook_text, write_page
 from quorate.reports.run_catalog import saved_timeline
+from quorate.reports.run_document import verdicts
 from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError

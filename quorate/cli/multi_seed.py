@@ -23,7 +23,7 @@ from quorate.orchestrator.storage.journal import read_short_names
 from quorate.orchestrator.storage.more_versions import is_extension
 from quorate.orchestrator.storage.places import in_project
 from quorate.orchestrator.storage.run_folder import FOLDER, read_report
-from quorate.reports import short_report
+from quorate.reports import run_document
 from quorate.reports.screen import screen
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import ConfigError, QuorateError
@@ -75,7 +75,7 @@ def print_worries(runs: Sequence[str]) -> None:
     having = defaultdict[str, dict[str, str]](dict)
     for run in runs:
         report = shortened(read_report(FOLDER / run / "report.json"), read_short_names(FOLDER / run))
-        for worry in short_report.worries(report):
+        for worry in run_document.worries(report):
             having[_FIGURE.sub("", worry)].setdefault(run, worry)
     worries = [_merged(own, len(runs)) for own in having.values()]
     if lines := screen([], worries, [], stdout().width, Command("report", "RUN", Flag("verbose")), height=_WORRY_LINES):

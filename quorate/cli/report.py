@@ -14,7 +14,7 @@ from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.keys import valid_run_name
 from quorate.orchestrator.storage.run_folder import FOLDER
-from quorate.reports import next_steps, plain_text, short_report, site_results
+from quorate.reports import next_steps, run_screen, site_results, timeline_text
 from quorate.reports.html.file import write_page
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.errors import ConfigError, RunFailed, SettingsError
@@ -106,20 +106,20 @@ def _print_run(catalog: RunCatalog, run: RunTimeline, *, verbose: bool) -> None:
             run = run.model_copy(update={"report": summary.build_report(run.run, events, None)})
     run = shortened(run, catalog.short_names(run.run))
     if run.report:
-        show = plain_text.print_report if verbose else plain_text.print_summary
+        show = run_screen.print_report if verbose else run_screen.print_summary
         show(run.report, FOLDER / run.run, console, events=events)
     else:
-        said = short_report.so_far(run, is_ready=catalog.is_delivered(run), events=events)
+        said = timeline_text.so_far(run, is_ready=catalog.is_delivered(run), events=events)
         formatting.print_lines(console, "\n".join(said), wrap=True)
     if verbose:
         console.print()
-        plain_text.print_timeline(run, console)
+        timeline_text.print_timeline(run, console)
     if verbose and run.report:
         experiment = first(events, StartedEvent).experiment
-        plain_text.print_steps(list(next_steps.after_run(run.report, FOLDER / run.run, experiment)), console)
+        run_screen.print_steps(list(next_steps.after_run(run.report, FOLDER / run.run, experiment)), console)
     elif not (verbose or run.report):
         steps = next_steps.while_running(run, is_submitted=Spool().job(run.run).is_open())
-        plain_text.print_steps(list(steps), console)
+        run_screen.print_steps(list(steps), console)
 
 
 def _print(timeline: RunTimeline, version: int | None, as_json: bool) -> None:
@@ -127,8 +127,8 @@ def _print(timeline: RunTimeline, version: int | None, as_json: bool) -> None:
     if as_json:
         click.echo(shown.model_dump_json(indent=2))
     elif isinstance(shown, TimelineRound):
-        status = plain_text.open_round_status(timeline) if shown == timeline.open else ""
-        plain_text.print_round(shown, formatting.stdout(), status=status)
+        status = timeline_text.open_round_status(timeline) if shown == timeline.open else ""
+        timeline_text.print_round(shown, formatting.stdout(), status=status)
 
 
 def _round(timeline: RunTimeline, version: int) -> TimelineRound:

@@ -11,7 +11,7 @@ from quorate.infra import logs
 from quorate.infra.libraries import loading_torch
 from quorate.infra.terminal import formatting
 from quorate.orchestrator.storage.journal import read_short_names
-from quorate.reports import plain_text
+from quorate.reports import run_screen
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.short_names import shortened
@@ -102,5 +102,5 @@ def print_result(
     if as_json:
         click.echo(report.model_dump_json(indent=2))
     else:
-        show = plain_text.print_everything if verbose else plain_text.print_summary
+        show = run_screen.print_everything if verbose else run_screen.print_summary
         show(shortened(report, read_short_names(folder)), folder, formatting.stdout(), file)

@@ -11,8 +11,8 @@ from quorate.infra import logs, settings
 from quorate.infra.libraries import loading_torch
 from quorate.infra.terminal.formatting import print_lines, print_note, stderr
 from quorate.orchestrator.service.spool import Job, Spool, Submission
-from quorate.reports.plain_text import print_steps
 from quorate.reports.run_catalog import RunCatalog
+from quorate.reports.run_screen import print_steps
 from quorate.reports.screen import Step
 from quorate.schemas.advice import Command
 from quorate.schemas.errors import ConfigError

@@ -8,29 +8,19 @@ from typing import Any
 
 from quorate.data.multimaps import lists_by_key
 from quorate.infra.terminal.formatting import counted, listed
-from quorate.orchestrator.outcome._sentences import Detail, has_interval, is_level
-from quorate.orchestrator.outcome._topics import topics
+from quorate.orchestrator.outcome._sentences import Detail
 from quorate.orchestrator.outcome.summary import UP
-from quorate.reports.document import Point, sentence
+from quorate.reports import _joining, _protection
+from quorate.reports.document import Point
 from quorate.schemas.events import ContinuedEvent, StartedEvent, first
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.label_origins import label_origins
-from quorate.schemas.names import joined, unknown_names
-from quorate.schemas.policy import Level
+from quorate.schemas.names import unknown_names
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
-from quorate.schemas.scores._paired import Difference
 
 _LONGEST_LIST = 44
 """Characters of a list of names. Those that do not fit are counted."""
-_MOST_SITES = 8
-_UNKNOWN = "Not on record."
-_ONLY_MASKS = (
-    "The owners' numbers were encrypted, so the coordinator could read only their total. That can still show whether "
-    "an image was used, and its label."
-)
-_MEANING_OF_MASKS = "Masked means encrypted, so that the coordinator can read only a total over several owners."
-_LEVELS: dict[Level, str] = {"noise": "noise", "masks": "encryption", "none": "none"}
 
 
 def points(report: Report, events: Sequence[Event], evaluations: Evaluations) -> list[Point]:
@@ -44,8 +34,8 @@ def points(report: Report, events: Sequence[Event], evaluations: Evaluations) ->
     return [
         _model(report, evaluations, earlier.run or started.earlier),
         _point("Images:", _images(report, started, evaluations)),
-        *([] if is_alone else [_point("Did joining help?", _joining(report))]),
-        _point("Protection:", [*protection(report, started), *_newcomers(started, earlier)]),
+        *([] if is_alone else [_point("Did joining help?", _joining.in_plain_words(report))]),
+        _point("Protection:", _protection.in_plain_words(report, started, earlier)),
     ]
 
 
@@ -116,85 +106,3 @@ def _held_back(report: Report, evaluations: Evaluations) -> Iterator[str]:
         known = [name for test in evaluations.tests.values() for name in test.classes]
         if known and not report.missing and (absent := unknown_names(evaluations.classes, known)):
             yield f"The run had no image of {listed(absent, 3)}."
-
-
-def _joining(report: Report) -> Iterator[str]:
-    """The answer on the owners' own images, and on the others' images. The rest only where their answer differs."""
-    if report.headline.unstated == "near_copies":
-        yield "Unknown, because the run has no score."
-        return
-    answers = [(topic, topic.joint.mean) for topic in topics(report) if topic.joint.mean and report.benefit]
-    if not (answers and report.benefit):
-        yield "Unknown: no owner's own model was compared with the joint one."
-        return
-    if report.benefit.baseline:
-        yield f"The owners did not join; this is about the method {report.benefit.baseline}."
-    (main, gain), *others = answers
-    chance = ", which may be chance" if _answer(gain) == "Unclear" else ""
-    yield f"{_answer(gain)} {main.words} ({_gain(gain, ' points against training alone')}{chance})."
-    yield Detail("A point is one percent of the score, and ± gives the range that chance leaves open.")
-    for topic, mean in others:
-        if topic.key == "other_owners" or _answer(mean) != _answer(gain):
-            yield f"{_answer(mean)} {topic.words} ({_gain(mean)})."
-    for personal in (topic.personal.mean for topic, _ in answers if topic.personal and topic.personal.mean):
-        if _answer(personal) != _answer(gain):
-            yield f"{_answer(personal)} with a personal model for each owner ({_gain(personal)})."
-    fewest = min(len(topic.joint.owners) for topic, _ in answers)
-    owners = len(report.accuracy.final)
-    if 0 < fewest < owners:
-        yield f"Some of this covers only {fewest:,} of {owners:,} owners."
-
-
-def _answer(mean: Difference) -> str:
-    if mean.margin is None:
-        return "Unknown"
-    return {1: "Yes", -1: "It hurt", 0: "No difference" if is_level(mean) else "Unclear"}[mean.sign]
-
-
-def _gain(mean: Difference, unit: str = "") -> str:
-    margin = f" ± {100 * mean.margin:.1f}" if mean.margin is not None and has_interval(mean) else ""
-    return f"{100 * mean.gain:+z.1f}{margin}{unit}"
-
-
-def protection(report: Report, started: StartedEvent) -> Iterator[str]:
-    """Yield what has left the owners, what hid it, and what each site had demanded."""
-    experiment = started.experiment
-    is_masked = experiment.get("secure_aggregation")
-    has_noise = experiment.get("privacy")
-    if not experiment:
-        yield _UNKNOWN
-    elif not experiment.get("sites"):
-        yield "This was a simulation." if has_noise else "This simulation adds no noise. Real sites will, by default."
-    elif "://" in str(experiment.get("method", {}).get("params")):
-        yield "The sites sent their images to the services that the method names."
-    else:
-        yield "Each site that took part kept its images, and sent numbers computed from them."
-    if has_noise:
-        spent = f": {report.privacy}" if report.privacy else ""
-        yield f"Added noise limits what the model reveals (differential privacy{spent})."
-    started = started.with_split_numbers(report.split_numbers)
-    if is_masked and not (has_noise or started.has_split_numbers or started.has_coarse_numbers):
-        yield _ONLY_MASKS
-        yield Detail("Scores were not encrypted.")
-    elif promise := started.protection_in_words(with_budget=not report.privacy):
-        yield sentence(promise)
-        yield from [Detail(_MEANING_OF_MASKS)] if is_masked else []
-    elif experiment.get("sites") and not has_noise:
-        yield "Nothing hid these, so they can show the coordinator whether an image was used, and its label."
-    if report.levels and report.version:
-        sites = lists_by_key((level, site) for site, level in sorted(report.levels.items()))
-        each = "; ".join(
-            f"{word} at {joined(sites[level], _MOST_SITES)}" for level, word in _LEVELS.items() if level in sites
-        )
-        said = f"Each site set its protection: {each}. Nothing hides who took part, or when."
-        yield said if len(sites) > 1 else Detail(said)
-
-
-def _newcomers(started: StartedEvent, earlier: ContinuedEvent) -> Iterator[str]:
-    """Without noise, the difference between the masked sums of two runs shows a site that only the later one has."""
-    experiment = started.experiment
-    before = next(iter(earlier.ancestors), None)
-    has_exact_sums = experiment.get("secure_aggregation") and not experiment.get("privacy")
-    new = [site for site in experiment.get("sites") or () if before and before.owners and not before.has_owner(site)]
-    if has_exact_sums and new:
-        yield f"The earlier run lacked {listed(new)}, which a comparison of the two runs' sums can expose."

@@ -6,9 +6,8 @@ from quorate.data.multimaps import lists_by_key
 from quorate.infra.terminal.formatting import counted, listed, percent, plain, share
 from quorate.orchestrator.outcome.confidence_intervals import with_span
 from quorate.orchestrator.outcome.untested import legend, marked
-from quorate.reports._tables import percents
 from quorate.reports.attachments import Attachment
-from quorate.reports.document import Point, Row, Rows, Section
+from quorate.reports.document import Point, Row, Rows, Section, percents
 from quorate.schemas.report import Report
 from quorate.schemas.scores._scored import Evaluation
 from quorate.schemas.scores.class_scores import Cell, ClassScores, Scores, weakest_first
@@ -37,7 +36,7 @@ def point(report: Report, later: Attachment | None) -> Iterator[Point]:
         share = percent(tested[name][0] / headline.images)
         yield Point("Classes:", f"Always answering the most common one ({name}) gives {share}.", weak)
     else:
-        unknown = "Not all owners gave exact counts per class, so the score of always giving one answer is unknown."
+        unknown = "The score of always giving one answer is unknown, because not all counts per class were reported."
         yield Point("Classes:", "", f"{unknown} {weak}".strip())
 
 
@@ -58,9 +57,10 @@ def section(report: Report, most: int, *, is_whole: bool) -> Section:
         return Section(key, title)
     head, rows, text = _cells(report, tested, is_whole=is_whole)
     which = "the weakest first" if len(rows) <= most else f"the weakest {most} of {len(rows):,}"
-    caption = (
-        f"scores in % on the test images of all owners, {which}{legend((c.name for c in tested), report.unlearned)}"
-    )
+    images = sum(c.images for c in tested)
+    is_part = report.objective == "single_label" and images < report.headline.images
+    scope = f"{images:,} of the test images" if is_part else "the test images of all owners"
+    caption = f"scores in % on {scope}, {which}{legend((c.name for c in tested), report.unlearned)}"
     others = Rows(counted(len(rows) - most, "more class"), head, rows[most:], by="class", text=text)
     details = [others] if is_whole and others.rows else []
     table = Rows(caption, head, rows[:most], by="class", text=text)

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from quorate.infra.terminal.formatting import listed, percent
 from quorate.orchestrator.outcome._sentences import Answer
-from quorate.reports.document import Row, Rows
+from quorate.reports.document import Row, Rows, Section
 from quorate.schemas.scores._doubt import CERTAINTY, Answered, Reliability
 from quorate.schemas.scores.intervals import effective_size
 from quorate.schemas.scores.overall import FEWEST_OF_OWNER
@@ -14,11 +14,15 @@ LARGE_GAP = 0.05
 """Between confidence and accuracy. A run warns of a larger one, unless chance explains it."""
 
 MEANING = (
-    "Confidence is the mean probability of the likeliest class, and should equal the accuracy. The model has no class "
-    "for other things: it gives any image one of its classes, often with a high probability. An image is unfamiliar if "
-    "it is unlike the training images; one without that flag can still be wrong. These figures hold for images like "
-    "those of the owners that trained. None holds for a new owner, with a new camera, or for another mix of classes."
+    "Confidence is the mean probability of the likeliest class, and should equal the accuracy. An image is unfamiliar "
+    "if it is unlike the training images; one without that flag can still be wrong."
 )
+
+
+def section(found: Reliability, most: int) -> Section:
+    """Return it. most: rows."""
+    title = "How sure is the model?"
+    return Section("reliability", title, list(sentences(found)), details=list(details(found, most)), note=MEANING)
 
 
 def sentences(found: Reliability) -> Iterator[str]:

@@ -8,10 +8,11 @@ from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome._sentences import MOST_NAMED, Answer
 from quorate.orchestrator.outcome.confidence_intervals import with_span
 from quorate.orchestrator.outcome.untested import legend, marked
-from quorate.reports.document import Row, Rows
+from quorate.reports.document import Row, Rows, Section
 from quorate.schemas.objective import THRESHOLD
 from quorate.schemas.report import Report
 from quorate.schemas.scores._scored import ScoresOfClass
+from quorate.schemas.scores.ranking import Ranking
 
 CHANCE = 0.5
 _FEW_CASES = 5
@@ -33,9 +34,12 @@ CHOSEN = (
 )
 
 
-def note(labels: Sequence[ScoresOfClass]) -> str:
-    """Return what the figures of the table mean."""
-    return MEANING + (CHOSEN if _has_chosen_thresholds(labels) else "")
+def section(ranking: Ranking | None, most: int, unlearned: Collection[str] = ()) -> Section:
+    """Return it. most: rows. unlearned: labels whose scores say nothing about the model."""
+    if not (ranking and (labels := ranking.labels)):
+        return Section("labels", "Labels")
+    note = MEANING + (CHOSEN if _has_chosen_thresholds(labels) else "")
+    return Section("labels", "Labels", list(summary(labels, unlearned)), table(labels, most, unlearned), note=note)
 
 
 def summary(labels: Sequence[ScoresOfClass], unlearned: Collection[str] = ()) -> Iterator[str]:

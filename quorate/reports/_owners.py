@@ -5,17 +5,13 @@ from collections.abc import Iterator
 from quorate.infra.terminal.formatting import counted, percent
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.orchestrator.outcome.owner_intervals import owner_interval
-from quorate.reports._tables import first_rows, percents
-from quorate.reports.document import Row, Rows, Section
+from quorate.reports.document import Row, Rows, Section, first_rows, percents
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.measure import measure_of, owner_scores
 from quorate.schemas.report import Report
 
-NOTE = (
-    "Zero-shot is the pretrained model without training. In brackets are 95 % intervals, which count a patient or "
-    "another group once. They cover the random choice of the test images, but not other owners, other kinds of images "
-    "or other seeds of the training."
-)
+_INTERVALS = "In brackets are 95 % intervals, which count a patient or another group once."
+_ZERO_SHOT = " Zero-shot is the pretrained model without training."
 _HEAD = ("owner", "train", "validation", "test")
 _LARGEST_COUNT = 2**53
 """A site can report any number."""
@@ -41,8 +37,9 @@ def section(report: Report, evaluations: Evaluations, most: int) -> Section:
     if not (rows and has_scores):
         return Section("owners", "Owners", table=Rows("images", _HEAD, rows) if rows else None)
     title = f"images, and the {measure} of version {report.version} in %"
-    table = Rows(title, (*_HEAD, "zero-shot", measure), [*rows, *_summaries(report)])
-    return Section("owners", "Owners", list(_sentences(report)), table, note=NOTE)
+    table = Rows(title, (*_HEAD, "zero-shot", measure), [*rows, *_summaries(report)]).without_blank("zero-shot")
+    note = _INTERVALS + (_ZERO_SHOT if "zero-shot" in table.head else "")
+    return Section("owners", "Owners", list(_sentences(report)), table, note=note)
 
 
 def _tested(evaluations: Evaluations, owner: str) -> int:

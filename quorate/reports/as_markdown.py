@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 
 from quorate.infra.terminal.formatting import plain
-from quorate.reports.document import Document, Rows, Section, capital
+from quorate.reports.document import Document, Markdown, Rows, Section, capital
 
 
 def first_screen(document: Document) -> Iterator[str]:
@@ -22,7 +22,7 @@ def sections(shown: Iterable[Section]) -> Iterator[str]:
     for section in shown:
         yield f"## {text(section.title)}"
         if section.sentences:
-            yield "\n".join(f"- {text(finding)}" for finding in section.sentences)
+            yield "\n".join(f"- {said if isinstance(said, Markdown) else text(said)}" for said in section.sentences)
         if section.table:
             yield from _rows(section.table)
         if section.note:

@@ -1,15 +1,38 @@
 """What a report consists of. `as_text`, `as_markdown` and `html` render it, so none of its text is escaped."""
 
 import re
-from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Literal
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Literal, Self
 
+from quorate.infra.terminal.formatting import percent
 from quorate.schemas.advice import Advice
 
 Row = Sequence[str]
 Role = Literal["lead", "worry", "answer", "background"]
 """In the order in which a report has its sections."""
+
+
+@dataclass(frozen=True)
+class Room:
+    """How much fits.
+
+    rows: the most owners or classes in a table. is_wide: whether there is room beyond 80 columns. has_gains: whether
+    the gains from joining are told for each owner. has_background: whether limits, privacy and method are told.
+    """
+
+    rows: int = 20
+    is_wide: bool = False
+    has_gains: bool = True
+    has_background: bool = True
+
+
+TERMINAL = Room()
+BRIEF = Room(has_background=False)
+
+
+class Markdown(str):
+    """A sentence of a plugin's documentation, which a model card does not escape."""
 
 
 @dataclass(frozen=True)
@@ -31,6 +54,14 @@ class Rows:
     def all(self) -> list[Row]:
         """The rows with the total."""
         return [*self.rows, *filter(None, [self.total])]
+
+    def without_blank(self, column: str) -> Self:
+        """Return the table without the column of this name, unless that has a figure."""
+        place = self.head.index(column) if column in self.head else 0
+        if not place or any(row[place] not in ("", percent(None)) for row in self.all):
+            return self
+        head, total, *rows = ([*row[:place], *row[place + 1 :]] for row in (self.head, self.total, *self.rows))
+        return replace(self, head=head, rows=rows, total=total, text=[at - (at > place) for at in self.text])
 
 
 @dataclass(frozen=True)
@@ -103,6 +134,17 @@ class Document:
     def first_screen(self) -> list[str]:
         """The caveat, the result and the points, as paragraphs."""
         return [*filter(None, [self.caveat]), *self.result, *(f"{point.label} {point.text}" for point in self.points)]
+
+
+def first_rows(rows: Sequence[Row], most: int) -> list[Row]:
+    """The first rows in the order of their names, and how many more there are."""
+    more = [(f"{len(rows) - most:,} more", *[""] * (len(rows[0]) - 1))] if len(rows) > most else []
+    return [*sorted(rows[:most], key=tuple), *more]
+
+
+def percents(*values: float | None) -> Iterator[str]:
+    """The cells of shares in a table whose title names the unit."""
+    return (percent(value, unit="") for value in values)
 
 
 def capital(text: str) -> str:

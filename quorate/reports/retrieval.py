@@ -6,8 +6,7 @@ from statistics import fmean
 from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome._sentences import MOST_NAMED
 from quorate.orchestrator.outcome.confidence_intervals import with_span
-from quorate.reports._tables import first_rows
-from quorate.reports.document import Rows
+from quorate.reports.document import Rows, Section, first_rows
 from quorate.schemas.scores.retrieval import RANKS, RECALLS, Recalls, RetrievalScores
 
 NAMES = (*(f"{way} recall@{rank}" for way in ("image-to-text", "text-to-image") for rank in RANKS), "mean")
@@ -18,6 +17,12 @@ MEANING = (
     "only its own image. Equal captions tie, and count as in a random order. Alone is a model of one owner's images, "
     f"averaged over the owners. The 95 % intervals count images or their groups, not captions. {FEWER}."
 )
+
+
+def section(scores: RetrievalScores, model: str, most: int) -> Section:
+    """Return it. model: the heading of the run's scores. most: rows."""
+    main = table(scores.main, among(scores), model)
+    return Section("retrieval", "Retrieval", (), main, list(details(scores, model, most)), MEANING)
 
 
 def among(scores: RetrievalScores) -> str:

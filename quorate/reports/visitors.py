@@ -1,10 +1,11 @@
 """What a report says about the model for visitors."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.outcome._sentences import MOST_NAMED, Detail
-from quorate.reports.document import Rows
+from quorate.reports.document import Rows, Section
 from quorate.schemas.advice import Command
 from quorate.schemas.scores.visitors import Reason, Visitors
 
@@ -41,8 +42,10 @@ def sentences(visitors: Visitors) -> Iterator[str]:
         yield Detail(f"the model for visitors was not checked class by class: {NEEDS}")
 
 
-def details(visitors: Visitors, most: int) -> Iterator[Rows]:
-    """Yield a table of the classes, the largest loss first. most: rows."""
+def section(visitors: Visitors, most: int) -> Section:
+    """Return it, with the classes that lose most. most: rows."""
     order = sorted(visitors.classes.items(), key=lambda pair: (pair[1].visitors - pair[1].main) / (pair[1].images or 1))
-    if rows := [(name, f"{own.images:,}", f"{own.main:,}", f"{own.visitors:,}") for name, own in order[:most]]:
-        yield Rows("images that each model finds", ("class", "images", "main", "for visitors"), rows, by="class")
+    rows = [(name, f"{own.images:,}", f"{own.main:,}", f"{own.visitors:,}") for name, own in order[:most]]
+    table = Rows("images that each model finds", ("class", "images", "main", "for visitors"), rows, by="class")
+    said = Section("visitors", "The model for visitors", list(sentences(visitors)))
+    return replace(said, details=[table], note=MEANING) if rows else said

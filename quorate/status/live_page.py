@@ -20,7 +20,7 @@ from quorate.orchestrator.monitoring.time_left import time_left_of
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.orchestrator.outcome.pace import task_time
 from quorate.orchestrator.storage.keys import valid_run_name
-from quorate.reports import short_report
+from quorate.reports import timeline_text
 from quorate.reports.html import templates
 from quorate.reports.html.file import page_text
 from quorate.reports.run_catalog import RunCatalog
@@ -81,7 +81,7 @@ def render(snapshot: Snapshot, now: float) -> str:
         snapshot=snapshot,
         is_stale=snapshot.at is not None and now - snapshot.at > STALE_S,
         waits={d.run.run: d.run.waiting for d in snapshot.details if d.run.waiting and d.run.waiting.line()},
-        scored_version=short_report.scored_version,
+        scored_version=timeline_text.scored_version,
         not_counting=not_counting,
         time_left=partial(time_left_of, now=now),
         task_time=task_time,

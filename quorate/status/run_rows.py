@@ -14,7 +14,7 @@ from quorate.orchestrator.service.spool import Job, Spool
 from quorate.orchestrator.storage.journal import read_short_names
 from quorate.orchestrator.storage.run_folder import FOLDER
 from quorate.reports.run_catalog import RunCatalog
-from quorate.reports.short_report import scored_version
+from quorate.reports.timeline_text import scored_version
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.measure import measure_of, owner_scores

@@ -27,14 +27,6 @@ def by_level(levels: Mapping[str, Level], most: int | None = 8) -> str:
     return "; ".join(f"{level} at {joined(names, most)}" for level, names in sites.items() if names)
 
 
-def about_levels(experiment: Mapping[str, Any], levels: Mapping[str, Level], most: int | None) -> str:
-    """Return a line on the levels of the sites, or on what real ones would add to a simulation; else nothing."""
-    if levels:
-        return f"Each site set its protection: {by_level(levels, most)}. Nothing hides who took part, or when."
-    is_plain_simulation = experiment.get("data") and not experiment.get("privacy")
-    return "This simulation adds no noise. Real sites will, by default." if is_plain_simulation else ""
-
-
 def why_all_wait(experiment: Mapping[str, Any], known: Evaluations | None = None) -> str:
     """Return why three masked sites wait for each other, with the cure if a fourth site is one; empty for other runs.
 

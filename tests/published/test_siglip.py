@@ -28,10 +28,10 @@ from quorate.models._inner_blocks import WithStatistics
 from quorate.models._recommended import REVISION
 from quorate.models.open_clip import OpenClip
 from quorate.orchestrator.experiment.loader import plan
+from quorate.reports._limits import IN_FLOAT32
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ALL
-from quorate.use.export._card_limits import IN_FLOAT32
 
 pytestmark = pytest.mark.published
 CLASSES = ("boat", "butterfly")

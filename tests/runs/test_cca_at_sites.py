@@ -15,7 +15,7 @@ from quorate.infra.terminal.formatting import percent
 from quorate.learning.linear import cca
 from quorate.learning.methods.cca import GAINS, TRAIN, VAL, Cca
 from quorate.orchestrator.experiment.loader import plan
-from quorate.reports import short_report
+from quorate.reports import run_document
 from quorate.schemas.causes import Stop
 from quorate.schemas.errors import ConfigError
 from tests.support.four_sites import FOUR
@@ -145,11 +145,11 @@ def test_a_site_with_very_few_test_images_is_named_beside_the_recall_of_the_othe
     title, *rows = table.with_stem("east").read_text().splitlines()
     few = table.with_stem("few")
     few.write_text("\n".join([title, *rows[:12]]))
-    assert not [said for said in short_report.worries(sites.run(joint(), name="all").report) if "east" in said]
+    assert not [said for said in run_document.worries(sites.run(joint(), name="all").report) if "east" in said]
     sites.settings["east"]["data"]["params"]["file"] = str(few)
     report = sites.run(joint()).report
     others = fmean(own.final["mean"].value for name, own in report.retrieval.owners.items() if name != "east")
-    (said,) = (said for said in short_report.worries(report) if "east" in said)
+    (said,) = (said for said in run_document.worries(report) if "east" in said)
     assert "too high" in said and percent(others) in said
 
 

@@ -22,7 +22,7 @@ from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.activity import Activity
 from quorate.schemas.base import Choice
-from quorate.schemas.disclosure import AT_NOISE, DISCLOSURES, POOL_ONLY, TRAINING, disclosures, markdown_table
+from quorate.schemas.disclosure import AT_NOISE, DISCLOSURES, POOL_ONLY, TRAINING, Kind, disclosures, markdown_table
 from quorate.schemas.experiment import Data
 from quorate.schemas.messages import ALL, ClientSlot, Description, Manifest, TaskFailure
 from quorate.schemas.privacy import Privacy
@@ -170,7 +170,7 @@ def test_the_card_says_whether_numbers_per_class_were_reported(per_class: bool) 
     page = model_card.write(
         told(event("started", experiment={"sites": ["a"], "evaluate": {"per_class": per_class}}), DESCRIBED)
     )
-    assert ("how many images of each class" in page) == per_class
+    assert (Kind.HISTOGRAMS in page) == per_class
 
 
 def test_the_card_has_the_epsilon_of_a_site_with_four_clients_and_that_of_other_images() -> None:
@@ -180,7 +180,7 @@ def test_the_card_has_the_epsilon_of_a_site_with_four_clients_and_that_of_other_
     page = model_card.write(dataclasses.replace(card, report=card.report.model_copy(update={"privacy": spent})))
     # With mu = k / 0.6002: Phi(mu / 2 - eps / mu) - e^eps Phi(-mu / 2 - eps / mu) = 1e-5 at 19.1 (k 2) and 49.9 (k 4).
     assert "each owner: epsilon 8 " in page and "epsilon is at most 19.1" in page
-    assert "`clinic` takes part as 4 owners. For all its images together, epsilon is at most 49.8" in page
+    assert "clinic takes part as 4 owners. For all its images together, epsilon is at most 49.8" in page
 
 
 def test_a_run_warns_of_the_epsilon_of_a_late_site_with_two_clients(tmp_path: Path) -> None:

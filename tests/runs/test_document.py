@@ -103,7 +103,9 @@ def test_where_the_training_images_are_unknown_only_the_user_can_let_a_result_le
     (RUN / "split.json").unlink()
     assert "--unseen" in evaluated("r", "later", "--attach").stderr
     assert not leads(reported()) and "may have seen them" in reported("-v")
-    evaluated("r", "later", "--attach", "--unseen")
+    assert "may have learned" in " ".join(evaluated("r", "later").stdout.split())
+    vouched = " ".join(evaluated("r", "later", "--attach", "--unseen").stdout.split())
+    assert "user states" in vouched and "may have learned" not in vouched
     assert leads(reported()) and "could not check" in reported()
 
 

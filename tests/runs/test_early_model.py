@@ -13,7 +13,7 @@ from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted, find_model
 from quorate.orchestrator.storage.snapshots import last_event
-from quorate.reports import short_report
+from quorate.reports import run_document
 from quorate.reports.html.data import page_data
 from quorate.reports.run_catalog import saved_timeline
 from quorate.schemas.early_model import EarlyModel
@@ -208,7 +208,7 @@ def test_a_run_that_has_ended_with_its_early_model_names_who_took_no_part(moment
     events = moments[1].events
     events = events[: next(place for place, event in enumerate(events) if event.event == "joined")]
     report = build_report("r", [*events, last_event(events[-1], events[-1].version, "finished", {})], None)
-    assert short_report.worries(report)[0].startswith("south")
+    assert run_document.worries(report)[0].startswith("south")
     assert [(absence.name, absence.unready) for absence in report.missing] == [("south", True)]
     assert report.hold.came == ()
 
@@ -225,4 +225,4 @@ def test_the_summary_says_how_long_a_start_that_needs_all_sites_has_waited_for_o
     report = sites.run(as_written("logistic", masks=True, rounds={"restart": False, "versions": 1})).report
     assert {pace.name: pace.start_s for pace in report.pace if pace.start_s} == {"south": pytest.approx(ENCODING_S)}
     assert report.hold is None
-    assert any(f"{ENCODING_S / 60:.0f} min for south" in line for line in short_report.answers(report))
+    assert any(f"{ENCODING_S / 60:.0f} min for south" in line for line in run_document.of_run(report, []).answers)

@@ -26,7 +26,7 @@ from quorate.orchestrator.run import execute
 from quorate.orchestrator.service.loop_process import Feed
 from quorate.orchestrator.service.spool import Spool, Submission
 from quorate.orchestrator.storage import outages
-from quorate.reports import short_report
+from quorate.reports import run_document
 from quorate.reports.html.file import page_text
 from quorate.reports.run_catalog import RunCatalog
 from quorate.reports.timeline import TimelineBuilder
@@ -148,7 +148,7 @@ def test_the_result_names_the_site_for_which_every_round_has_waited(sites) -> No
     outcome = sites(**FAST, south=9.0).run(fedclip(WAITING))
     # 8 s a round, 8 more for scoring version 0, and 1 less in each of the two rounds in which the others score
     said = "south held up 8 of 8 rounds by 70 s in all; it usually takes 9.0 s per task, and the others 1.0 s"
-    assert said in short_report.worries(outcome.report) and told() == (said,)
+    assert said in run_document.worries(outcome.report) and told() == (said,)
     page = page_of(Snapshots(settings()))
     assert said in page and '<td class="figure">9.0 s</td><td class="figure"><b>8 of 8</b>' in page
 
@@ -254,7 +254,7 @@ def test_the_result_does_not_warn_of_a_site_that_was_slow_only_while_it_encoded_
             federation.seconds["south"] = 1.0
 
     outcome = federation.run(fedclip(WAITING | {"versions": 3}), watch=watch)
-    assert not outcome.report.pace and "held up" not in "".join(short_report.worries(outcome.report))
+    assert not outcome.report.pace and "held up" not in "".join(run_document.worries(outcome.report))
     cause = "that was mostly its first task, when a site encodes its images"
     assert told() == (f"south held up 1 of 3 rounds by 58 s (version 1); {cause}",)
 
@@ -293,6 +293,6 @@ def test_each_monitor_says_once_why_three_masked_sites_wait(sites) -> None:
     display = ProgressDisplay(made, "r", Console(file=io.StringIO(), width=200), 2)
     outcome = sites(Trouble("south", "train", 1, 200.0)).run(made, watch=display.watch)
     page = page_of(Snapshots(settings()))
-    for text in (display.console.file.getvalue(), " ".join(short_report.worries(outcome.report)), page):
+    for text in (display.console.file.getvalue(), " ".join(run_document.worries(outcome.report)), page):
         assert text.count("in a masked sum of two") == text.count("a fourth site lifts this") == 1
     assert ">masks, floor 3<" in page

@@ -5,13 +5,11 @@ import pytest
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import kept_versions, run_folder
-from quorate.reports import plain_text
+from quorate.reports import run_screen
 from quorate.reports.html import data, page
 from quorate.reports.run_catalog import saved_timeline
-from quorate.schemas.events import StartedEvent, first
-from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.totals import Totals
-from quorate.use.export import _card_privacy
+from quorate.use.export import model_card
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.ledger import Ledger
 from tests.support.embedded import ignore, run
@@ -48,12 +46,12 @@ def training_s(outcome):
 
 
 def accounts_of(outcome, experiment, root):
-    """The short report, the page, and the card's section on privacy."""
-    folder, started = run_folder.save(outcome, experiment, root / "runs"), first(outcome.events, StartedEvent)
+    """The short report, the page, and the card."""
+    folder = run_folder.save(outcome, experiment, root / "runs")
     facts = run_folder.read_run_adapter(folder).facts
-    yield " ".join(plain_text.summary_lines(outcome.report, folder, 1000))
+    yield " ".join(run_screen.summary_lines(outcome.report, folder, 1000))
     yield page.render(data.page_data(saved_timeline(folder), outcome.events))
-    yield " ".join(_card_privacy.section(facts, outcome.report, started, Evaluations(outcome.events)))
+    yield model_card.write(model_card.CardData(facts, outcome.report, outcome.events, None, 1))
 
 
 def spent(sites, site):

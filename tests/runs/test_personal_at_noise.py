@@ -21,10 +21,11 @@ from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.reports.site_news import SiteNews
 from quorate.reports.site_results import run_scores
-from quorate.schemas.disclosure import AT_NOISE, DISCLOSURES, ENCODED
-from quorate.use.export import _card_privacy
+from quorate.schemas.disclosure import Kind
+from quorate.use.export import model_card
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.scoring.alone import Alone
+from tests.support import card_data
 from tests.support.hospitals import BACKBONE, SITES, Federation, Trouble, federated
 from tests.support.objectives import command
 from tests.support.toys import COLOURS, paint
@@ -127,7 +128,7 @@ def test_only_the_export_of_a_named_owner_holds_anything_exact(sites: Federation
 def test_a_card_says_what_left_this_site_and_names_its_level(sites: Federation, tmp_path: Path, more: tuple) -> None:
     card = _card(tmp_path / "export", *more)
     assert "protection: noise at north." in card and "could get from this site:" in card
-    assert AT_NOISE[1].what in card and DISCLOSURES[0].what not in card and ENCODED.what not in card
+    assert Kind.CONFIRMED in card and Kind.NAMES not in card and Kind.DIGESTS not in card
 
 
 @pytest.mark.slow
@@ -190,8 +191,9 @@ def test_a_site_adapts_fedclip_too_whatever_the_experiment_asks_for(tmp_path: Pa
 
 
 def test_a_card_names_the_exact_statistics_of_fedclip_only_without_noise() -> None:
-    told = [_card_privacy._updates("fedclip", has_noise=has_noise) for has_noise in (False, True)]
-    assert ["deviation" in text for text in told] == [True, False]
+    experiments = [{}, {"privacy": {"epsilon": 8, "delta": 1e-5, "unit": "image"}}]
+    cards = [model_card.write(card_data.told(card_data.event("started", experiment=made))) for made in experiments]
+    assert ["deviation" in card for card in cards] == [True, False]
 
 
 def test_a_noisy_joint_model_cannot_overrule_a_sure_own_one_but_adds_the_classes_that_the_owner_lacks() -> None:

@@ -23,12 +23,12 @@ from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome
+from quorate.reports import _protection
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import MaskRefused, StoreError
 from quorate.schemas.experiment import Data
 from quorate.schemas.messages import Description, Task
 from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
-from quorate.use.export import _card_privacy
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
 from quorate.workers.privacy import answers
@@ -227,7 +227,7 @@ def test_a_simulation_reports_its_scores_and_the_card_states_the_guarantee(tmp_p
     rounds = ROUNDS | {"in_flight": 4, "quorum": 4}
     report = run(small(images, method=METHOD, privacy=PRIVACY, rounds=rounds), tmp_path).report
     assert report.accuracy.mean is not None
-    said = _card_privacy._guarantee(report.privacy)
-    assert "3.79" in _card_privacy._epsilon(report.privacy, (3 / 2) ** 0.5)  # two of three shares stay secret
+    said = " ".join(_protection._guarantee(report.privacy))
+    assert "3.79" in _protection._epsilon(report.privacy, (3 / 2) ** 0.5)  # two of three shares stay secret
     # Another image moves a sum by 2, which halves the noise multiplier 1.39 of the whole run.
     assert "for each image: epsilon 3 of 3 at delta 1e-05" in said and "epsilon is at most 6.71" in said

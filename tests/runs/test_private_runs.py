@@ -14,7 +14,7 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.preflight import read_owners
 from quorate.orchestrator.experiment.privacy_price import expected_price
 from quorate.orchestrator.privacy.key_holder import KeyHolder
-from quorate.reports import next_steps, short_report
+from quorate.reports import _result, next_steps, run_document
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import StartedEvent
 from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores
@@ -124,11 +124,11 @@ def test_a_run_that_ends_early_costs_less_and_still_gets_its_scores(tmp_path, im
     sent = {e.client: e.facts["noisy_counts"] for e in outcome.events if e.event == "evaluated" and e.facts}
     (splits,) = (e.facts["clients"] for e in outcome.events if e.event == "described")
     assert {site: round(sum(sent[site]["outcomes"])) for site in SITES} == {s: splits[s]["test"] for s in SITES}
-    assert "an accuracy of about" in next(short_report.result(report))
+    assert "an accuracy of about" in next(_result.result(report))
 
     poor = NoisyCounts(outcomes=(20, 11, 12, 57), classes=((1, 68), (30, 1), (1, -1)), noise=2)
     report = report.model_copy(update={"noisy_scores": NoisyScores.of({"east": poor}, ("good", "crack", "dent"))})
-    said = " ".join(short_report.worries(report))
+    said = " ".join(run_document.worries(report))
     assert "does not clearly beat zero-shot" in said and "lost 1 class: crack" in said and "may have lost dent" in said
     assert "lack the test images of north" in said
     assert "quorate export" not in str(list(next_steps.after_run(report, tmp_path, {})))
@@ -148,7 +148,7 @@ def test_a_simulation_warns_of_a_lost_class(tmp_path, evaluate, said):
     made = private(
         sites=None, data={"params": {"root": str(own)}}, evaluate={"alone": False} | evaluate, rounds={"versions": 3}
     )
-    assert said in " ".join(short_report.worries(run(made, tmp_path).report))
+    assert said in " ".join(run_document.worries(run(made, tmp_path).report))
 
 
 def test_a_model_that_starts_from_another_is_not_called_private():

@@ -7,7 +7,7 @@ import pytest
 import quorate
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
-from quorate.reports import _sections
+from quorate.reports import _joining
 from quorate.reports.document import Rows, Section
 from quorate.use.export import model_card
 from tests.support.site_federation import TOY, command
@@ -19,7 +19,7 @@ def test_a_new_section_reaches_the_terminal_the_page_the_notebook_and_the_card(t
     short = Rows("short title", ("name", "figure"), [("<i>short", "12.5")])
     long = Rows("long title", ("name", "figure"), [("long row", "87.5")])
     new = Section("new", "A new heading", ["a new <b>sentence"], short, [long], "A new note.")
-    monkeypatch.setattr(_sections, "_failures", lambda *_: new)
+    monkeypatch.setattr(_joining, "section", lambda *_: new)
     monkeypatch.chdir(tmp_path)
     paint(tmp_path / "images")
     data = {"name": "folder", "params": {"root": "images", "layout": ["{owner}/{class}/*"]}}

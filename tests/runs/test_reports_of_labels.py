@@ -7,8 +7,8 @@ import pytest
 
 import quorate
 from quorate.infra.terminal.formatting import percent
-from quorate.reports import _sections, short_report
-from quorate.reports._sections import verdicts
+from quorate.reports import _labels, _result, run_document
+from quorate.reports.run_document import verdicts
 from quorate.reports.screen import HEIGHT
 from quorate.schemas.scores._paired import Difference
 from quorate.schemas.scores.benefit import Change, Question
@@ -57,7 +57,7 @@ def with_star(report, **changes):
 
 def test_the_summary_has_the_auc_in_place_of_the_accuracy_and_fits_a_screen(result):
     said, ranking = printed("report r"), result.details.ranking
-    headline, words = next(short_report.result(result.details)), " ".join(said.split())
+    headline, words = next(_result.result(result.details)), " ".join(said.split())
     assert re.findall(r"\d+\.\d", headline) == [percent(value, "") for value in (ranking.auc.value, ranking.zero_shot)]
     assert bounds(ranking.auc) in headline and percent(result.details.scores.average_precision) in words
     assert all(percent(own.final) in words for own in ranking.owners.values())
@@ -67,12 +67,12 @@ def test_the_summary_has_the_auc_in_place_of_the_accuracy_and_fits_a_screen(resu
 
 
 def test_the_table_of_labels_has_their_counts_and_scores_at_the_threshold(result):
-    table = _sections.labels(result.details.ranking, _sections.Room()).table
+    table = _labels.section(result.details.ranking, 20).table
     star = result.details.ranking.labels[2]
     row = next(row for row in table.rows if row[0] == "star")
     scores = (star.auc.value, star.threshold, star.sensitivity.value, star.specificity.value)
     assert [cell.split()[0] for cell in row[1:]] == [str(star.images), "100", *(percent(s, "") for s in scores)]
-    assert _sections.labels(result.details.ranking, _sections.Room(rows=1)).table.rows[-1][0] == "2 more"
+    assert _labels.section(result.details.ranking, 1).table.rows[-1][0] == "2 more"
 
 
 def test_programs_get_the_auc_beside_the_accuracy(result, trained):
@@ -118,7 +118,7 @@ NONE, CHANCE = Estimate(value=0, low=0, high=0.1), Estimate(value=0.55, low=0.45
     ],
 )
 def test_a_label_is_named_for_one_reason(result, changes, worry):
-    (said,) = (line for line in short_report.worries(with_star(result.details, **changes)) if "star" in line)
+    (said,) = (line for line in run_document.worries(with_star(result.details, **changes)) if "star" in line)
     assert worry in said
 
 
@@ -127,9 +127,9 @@ def test_recall_at_one_half_and_the_accuracy_are_no_worry(result):
     worse = report.accuracy.model_copy(update={"final": dict.fromkeys(report.accuracy.final, 0.0)})
     classes = tuple(c.model_copy(update={"recall": 0.0}) for c in report.classes)
     changed = report.model_copy(update={"accuracy": worse, "classes": classes})
-    assert short_report.worries(changed) == short_report.worries(report)
+    assert run_document.worries(changed) == run_document.worries(report)
     fallen = report.headline.model_copy(update={"zero_shot": 0.99, "score": CHANCE})
-    assert any("AUC 99.0 to 55.0" in w for w in short_report.worries(report.model_copy(update={"headline": fallen})))
+    assert any("AUC 99.0 to 55.0" in w for w in run_document.worries(report.model_copy(update={"headline": fallen})))
 
 
 def test_the_earlier_model_is_compared_by_auc_only(result):
@@ -147,13 +147,13 @@ def test_the_earlier_model_is_compared_by_auc_only(result):
 )
 def test_a_label_that_is_never_found_without_thresholds_comes_with_its_cure(tmp_path, policy, evaluate, cure):
     hospitals = Hospitals(tmp_path, COLUMNS, dict.fromkeys(COLUMNS, policy), **WEAK_AND_RARE)
-    worries = short_report.worries(hospitals.run(evaluate={"alone": False} | evaluate).report)
+    worries = run_document.worries(hospitals.run(evaluate={"alone": False} | evaluate).report)
     assert [worry.endswith(cure) for worry in worries if "never finds" in worry] == [True]
 
 
 def test_a_site_sees_its_own_auc_also_if_the_report_has_none(tmp_path, monkeypatch):
     report = Hospitals(tmp_path, COLUMNS, {name: {"per_class": False} for name in COLUMNS}, contrast=20).run().report
-    said = " ".join([*short_report.result(report), *short_report.remarks(report)])
+    said = " ".join([*_result.result(report), *_result.remarks(report)])
     assert report.ranking is None and percent(report.accuracy.mean) in said and "The AUC needs" in said
     monkeypatch.chdir(tmp_path / "north")
     (row,) = json.loads(printed("runs --json"))

@@ -22,7 +22,7 @@ from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.outcome import summary, untested
 from quorate.orchestrator.storage.journal import read_journal
-from quorate.reports import short_report, site_results
+from quorate.reports import _result, site_results
 from quorate.schemas import disclosure
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events import retrieval
@@ -85,7 +85,7 @@ def test_a_large_test_is_pooled_as_a_sample(experiment, monkeypatch):
         monkeypatch.setattr(module, "MOST_POOLED", 20)
     report = quorate.run(experiment).details
     tested = sum(own.images for own in report.retrieval.owners.values())
-    assert tested > 20 and f"20 of {tested}" in " ".join(short_report.result(report))
+    assert tested > 20 and f"20 of {tested}" in " ".join(_result.result(report))
 
 
 def test_a_held_out_owner_searches_its_own_images(experiment):
@@ -96,7 +96,7 @@ def test_a_held_out_owner_searches_its_own_images(experiment):
     trained = {picture for n, picture in enumerate(pictures) if n % 3 < 2 and n % 4 < 3}
     unseen = sum(picture not in trained for picture in pictures[2::3])
     assert (report.retrieval.pooled.images, report.retrieval.held_out["owner-2"].images) == (24, unseen)
-    assert f"among {unseen} images" in " ".join(short_report.result(report))
+    assert f"among {unseen} images" in " ".join(_result.result(report))
     events = read_journal(Path("runs", report.run))
     for joint, warnings in ((0.25, 1), (0.74, 0)):
         for event in (own for own in events if own.client == "owner-2" and "recalls" in own.facts):
@@ -162,7 +162,7 @@ def test_an_owner_of_an_earlier_release_leaves_the_accuracy_as_the_result(result
             event.facts.pop(fact, None)
     report = summary.build_report(result.name, events, None)
     assert (report.retrieval, report.benefit) == (None, None) and "owner-1" in report.not_compared
-    answer, mean, *_ = short_report.result(report)
+    answer, mean, *_ = _result.result(report)
     assert "an accuracy of" in answer and percent(result.accuracy) in mean
 
 

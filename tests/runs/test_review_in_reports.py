@@ -11,8 +11,8 @@ import quorate
 from quorate.data.splitting.owners import read_owners
 from quorate.data.splitting.split_gaps import review_counts
 from quorate.orchestrator.outcome import reviews
-from quorate.reports import evaluation_document, plain_text, short_report
-from quorate.reports._sections import verdicts
+from quorate.reports import evaluation_document, run_document, run_screen
+from quorate.reports.run_document import verdicts
 from quorate.schemas.experiment import Data
 from quorate.schemas.messages import Description
 from quorate.schemas.scores.review import Review, ReviewCounts
@@ -137,7 +137,7 @@ def test_with_several_labels_an_emptied_row_is_a_change():
     data = {"name": "csv", "params": {"file": "data/labels.csv", "label_columns": ["boat", "fish", "star"]}}
     data["corrections"] = write_csv("fixed.csv", "path,labels", rows)
     report = quorate.run(LOGISTIC | {"name": "r", "data": data, "rounds": {"versions": 2}}, verbose=False).details
-    assert short_report.worries(report)[0] == (
+    assert run_document.worries(report)[0] == (
         "the AUC may be too high: a review has changed the labels of 3 of 40 tested images"
     )
 
@@ -184,7 +184,7 @@ def test_a_report_names_the_site_that_has_not_said_whether_it_had_a_review(tmp_p
     report = Federation(tmp_path, data=REVIEWED, policy={"per_class": False}).run().report
     assert report.review == Review(tested=6, changed=0, left_out=0, unknown=("north",))
     assert "it is unknown whether a review has shaped the test at north" in next(verdicts(report))
-    assert "review" not in "".join(plain_text.summary_lines(report, Path("elsewhere"), 80))
+    assert "review" not in "".join(run_screen.summary_lines(report, Path("elsewhere"), 80))
 
 
 def test_the_card_has_the_counts_right_after_the_scores():

@@ -23,6 +23,7 @@ from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.method_profile import profile_of
 from quorate.use.client_model import has_personal_models
 from quorate.use.export import _self_check
+from tests.support.label_check import as_at_sites
 from tests.support.site_federation import command
 from tests.support.toys import paint
 
@@ -59,6 +60,7 @@ def folder(tmp_path_factory):
         patch.setattr(Classifier, "_exported", lambda *_: b"")
         patch.setattr(_self_check, "check", lambda *_: None)
         patch.setattr(serve, "make_server", Server)
+        as_at_sites(patch)
         rows = ["path,label,domain,split"]
         for file in sorted(paint(folder / "painted", domains=(*OWNERS, HELD_OUT), per_class=12).glob("*/[ab]*/*")):
             owner, label = file.parts[-3:-1]
@@ -232,7 +234,8 @@ def test_a_comparison_takes_the_only_model_of_a_version_without_that_of_the_owne
     assert "untrained" in other and "owner " not in other
 
 
-def test_an_earlier_best_version_has_a_shared_model_and_no_personal_ones():
+def test_an_earlier_best_version_has_a_shared_model_and_no_personal_ones(monkeypatch):
+    monkeypatch.setattr("quorate.orchestrator.engine.core.validation._is_clearly_above", lambda *_: True)
     assert ran("pfedmac", "level", lr=1e-9, gamma=0).details.best.version == 0
     assert "--best" not in done("report level").stdout
     assert "--owner" not in note(done("predict level images/east/test --best --variant all").stderr)

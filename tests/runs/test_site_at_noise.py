@@ -18,7 +18,7 @@ from quorate.infra import activity
 from quorate.infra.state_store.state import FileState, claim_name
 from quorate.orchestrator.engine.effects import encoding
 from quorate.orchestrator.storage import run_folder
-from quorate.schemas.disclosure import AT_NOISE, DISCLOSURES, listed
+from quorate.schemas.disclosure import AT_NOISE, DISCLOSURES, Kind, listed
 from quorate.schemas.errors import ConfigError, StillEncoding
 from quorate.schemas.experiment import Data, Experiment, SiteData
 from quorate.schemas.messages import Description, Split
@@ -75,7 +75,7 @@ def test_no_output_of_the_coordinator_shows_a_count_of_images(tmp_path, monkeypa
     said += [Path("page.html").read_text(), *outcome.report.warnings]
     card = model_card.write(model_card.CardData(facts, outcome.report, outcome.events, None, 1))
     assert re.findall(r"\b0 images|no test image|only east", " ".join([*said, card])) == []
-    assert AT_NOISE[1].what in card and DISCLOSURES[0].what not in card
+    assert Kind.CONFIRMED in card and Kind.NAMES not in card
     assert re.search(r"\| east \| – \| – \| – \|", card)
     assert [row["images"] for row in quorate.load("r").clients] == [None] * 3
 

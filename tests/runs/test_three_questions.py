@@ -10,7 +10,7 @@ from PIL import Image
 
 import quorate
 from quorate.compute.tensors import pack
-from quorate.reports._sections import verdicts
+from quorate.reports.run_document import verdicts
 from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy

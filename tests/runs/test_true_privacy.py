@@ -30,7 +30,7 @@ from quorate.orchestrator.outcome import private_scores, summary
 from quorate.orchestrator.service import submission
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import run_folder
-from quorate.reports import plain_text
+from quorate.reports import run_screen
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data
 from quorate.schemas.scores.headline import REASONS, bounds
@@ -279,5 +279,5 @@ def test_a_figure_that_the_noise_hides_is_left_out(at_sites):
     events = [event for event in outcome.events if event.event != "evaluated"]
     events.append(next(e for e in outcome.events if e.facts.get("noisy_counts")).model_copy(update={"facts": sent}))
     report = summary.at_version(outcome.report, events, outcome.report.version)
-    said = " ".join(plain_text.summary_lines(report, Path("elsewhere"), 200))
+    said = " ".join(run_screen.summary_lines(report, Path("elsewhere"), 200))
     assert REASONS["noise"] in said and "%" not in said and private_scores.is_doubtful(report)

@@ -17,7 +17,7 @@ from PIL import Image
 import quorate
 from quorate.learning.inference.adapter_file import read_adapter
 from quorate.orchestrator.storage.journal import read_journal
-from quorate.reports import short_report
+from quorate.reports import _result, run_document
 from quorate.schemas.from_events.short_names import short_names_in, shortened
 from quorate.use.export import model_card
 from tests.support.toys import COLOURS
@@ -107,10 +107,10 @@ def test_init_the_result_and_the_card_hold_on_fresh_images(seed, fresh, tmp_path
     report, truth = shortened(result.details, short_names_in(read_journal(result.folder))), Truth(result, fresh)
     said = "\n".join(
         [
-            *short_report.result(report),
-            *short_report.remarks(report),
-            *short_report.answers(report),
-            *short_report.worries(report),
+            *_result.result(report),
+            *_result.remarks(report),
+            *run_document.of_run(report, []).answers,
+            *run_document.worries(report),
         ]
     ).replace("\xa0", " ")
     check_init(of_init, report, is_edited=bool(EDITS[edit]))

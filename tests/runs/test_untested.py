@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.reports import as_markdown, run_document, short_report
-from quorate.reports._sections import verdicts
+from quorate.reports import _result, as_markdown, run_document
+from quorate.reports.run_document import verdicts
 from quorate.schemas.scores.untested import Gaps, SiteTest, Untested
 from tests.support.findings import LOGISTIC
 from tests.support.findings import draw as draw_findings
@@ -109,7 +109,7 @@ def test_groups_that_are_named_after_the_earlier_run_leave_no_test():
     quorate.run(experiment(), name="first", verbose=False)
     warning = "at north, south: the model of start_from has learned from every image or from its group (leave out"
     report = warned_and_run(experiment(BY_PATIENT, start_from="first"), warning).details
-    assert next(short_report.result(report)) == "Result: the model is trained, but its owners have no test images."
+    assert next(_result.result(report)) == "Result: the model is trained, but its owners have no test images."
     assert report.change.not_asked == report.not_compared == "the owners that train have no test images"
 
 
@@ -146,7 +146,7 @@ def test_a_run_whose_sites_keep_their_scores_says_so(tmp_path):
         .run(privacy=privacy, method={"name": "clipped_logistic"}, evaluate={"noisy_scores": False})
         .report
     )
-    assert next(short_report.result(report)).endswith("but privacy keeps its scores at the sites.")
+    assert next(_result.result(report)).endswith("but privacy keeps its scores at the sites.")
 
 
 def test_a_site_is_warned_of_a_class_of_one_image_and_of_too_few_images_for_privacy(tmp_path):

@@ -1,7 +1,6 @@
 """The zeros at the end of one masked sum show no owner's mean feature. A stored run says so if it has left some."""
 
 from pathlib import Path
-from unittest.mock import MagicMock
 
 import pytest
 import torch
@@ -13,9 +12,10 @@ from quorate.learning.methods.logistic import Logistic
 from quorate.learning.privacy import last_bits
 from quorate.learning.privacy.wide import WideScale
 from quorate.orchestrator.storage import run_folder
-from quorate.reports import plain_text
+from quorate.reports import run_screen
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
-from quorate.use.export import _card_privacy
+from quorate.use.export import model_card
+from tests.support import card_data
 from tests.support.four_sites import NARROW, images, joint, sites
 from tests.support.objectives import command
 
@@ -118,7 +118,7 @@ def test_a_stored_warning_of_rounded_numbers_is_shown_among_many(sites):
     assert report.status == "finished" and not any(COARSE_NUMBERS in warning for warning in report.warnings)
     stored = f"this run gets rounded numbers from older workers, so {COARSE_NUMBERS}"
     crowded = report.model_copy(update={"warnings": (*(f"worry {n}" for n in range(30)), stored)})
-    assert COARSE_NUMBERS in " ".join(" ".join(plain_text.summary_lines(crowded, Path("elsewhere"), 40)).split())
+    assert COARSE_NUMBERS in " ".join(" ".join(run_screen.summary_lines(crowded, Path("elsewhere"), 40)).split())
 
 
 @pytest.mark.parametrize(
@@ -149,6 +149,6 @@ def test_the_model_card_says_whether_the_release_of_its_run_rounded(shapes, tmp_
     result = quorate.run(document | {"secure_aggregation": True, "rounds": {"versions": 2}}, verbose=False)
     facts = run_folder.read_run_adapter(result.folder).facts
     for release, is_coarse in (("0.38.0", True), ("0.39.0", False)):
-        started = StartedEvent(experiment=masked().model_dump(mode="json"), code_version=release)
-        paragraphs = _card_privacy.section(facts, result.details, started, MagicMock())
-        assert (COARSE_NUMBERS in "".join(paragraphs)) == is_coarse
+        started = card_data.event("started", experiment=masked().model_dump(mode="json"), code_version=release)
+        card = model_card.write(model_card.CardData(facts, result.details, [started], None, 1))
+        assert (COARSE_NUMBERS in card) == is_coarse

@@ -115,7 +115,7 @@ def page(browser: Browser, heard: Heard) -> Iterator[Page]:
 def test_it_opens_from_disk_with_every_section_and_asks_for_nothing_else(page: Page, heard: Heard, file: Path) -> None:
     unfold(page, file)
     headings = {str(h.get_attribute("id")) for h in page.locator("h2").all()}
-    assert headings == SECTIONS | {"classes", "joining", "reliability"}
+    assert headings == SECTIONS | {"classes", "joining", "reliability", "limits", "privacy", "method"}
     plots = page.locator("figure svg").all()
     assert len(plots) == 10, "one of them is the confusion matrix"
     for plot in plots:

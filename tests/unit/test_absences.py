@@ -7,7 +7,7 @@ import pytest
 
 from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.outcome.absences import sentences
-from quorate.reports import short_report
+from quorate.reports import _result, run_document
 from quorate.reports.timeline import TimelineBuilder
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.report import Report
@@ -34,7 +34,7 @@ def report(events: list[Event]) -> Report:
 
 
 def said(events: list[Event]) -> list[str]:
-    return short_report.worries(report(events))
+    return run_document.worries(report(events))
 
 
 ALL_COUNT = version(1, "abc", "abc")
@@ -83,7 +83,7 @@ def test_a_late_site_without_a_zero_shot_score_invents_no_gain() -> None:
         e.model_copy(update={"facts": e.facts | {"examples": 10}}) if e.event == "evaluated" else e for e in events
     ]
     # 8, 8 and 1 of 10 are right.
-    answer = next(short_report.result(report(counted)))
+    answer = next(_result.result(report(counted)))
     assert "56.7 % on 30 test images" in answer and "without training" not in answer
 
 

@@ -14,7 +14,6 @@ STORED = (
     "discovery.show.joint_experiment",
     "discovery.show.new_experiment",
     "orchestrator.experiment.key_list",
-    "use.export._card_limits",
     "use.export._self_check",
     "use.export.adapted_export",
     "use.export.model_card",

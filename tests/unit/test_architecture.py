@@ -310,7 +310,7 @@ def test_every_module_keeps_the_rule(rule: Rule) -> None:
         (leftwards, "models._base", "from quorate.data.images import Images"),
         (leftwards, "pixels.decoding", "from quorate import models"),
         (leftwards, "learning.method", "from quorate.workers.execution import worker"),
-        (leftwards, "orchestrator.run", "def f():\n    from quorate.reports import plain_text"),
+        (leftwards, "orchestrator.run", "def f():\n    from quorate.reports import run_screen"),
         (leftwards, "learning.method", "from quorate import run"),
         (leftwards, "schemas.base", "import quorate\nquorate.run()"),
         (leftwards, "infra.runtime", "from quorate.plugin import Method"),

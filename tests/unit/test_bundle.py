@@ -20,6 +20,7 @@ from quorate.cli.app import quorate
 from quorate.data.splitting.owners import read_owners
 from quorate.learning.adapters.lora import Lora
 from quorate.learning.inference.adapter_file import read_adapter
+from quorate.learning.methods.logistic import Logistic
 from quorate.models import _export
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.storage import run_folder
@@ -415,9 +416,8 @@ def test_the_card_of_one_group_says_that_owners_were_judged_by_their_own() -> No
 
 def test_the_words_of_a_plugin_are_markdown_as_they_stand() -> None:
     page = model_card.write(told(DESCRIBED, method={"name": "fedavg", "params": {"adapter": "lora"}}))
-    words = "\n- owners train an adapter on a frozen CLIP instead of a whole network, unless the adapter is `tower`\n"
-    assert words in page
-    assert f"\n- {Lora.deviations[0]}\n" in page and f"Source: {Lora.paper}." in page
+    assert f"Source: {Lora.paper}. Quorate differs" in page
+    assert "`" in Logistic.sends and Logistic.sends in model_card.write(told(DESCRIBED, method={"name": "logistic"}))
 
 
 def test_the_card_of_a_version_that_nobody_evaluated_says_so() -> None:

@@ -21,7 +21,9 @@ from quorate.learning.inference._flags import Flags
 from quorate.learning.inference._temperature import confidence
 from quorate.learning.method import Examples
 from quorate.orchestrator.engine.effects.update_checks import _impossible_doubt
+from quorate.reports import _limits
 from quorate.reports._doubt import sentences
+from quorate.reports.exported import Exported
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.from_events._reliability import ReportedDoubt
@@ -30,7 +32,6 @@ from quorate.schemas.messages import ClientResult, Description, Split
 from quorate.schemas.run_records import Event, OpenTask
 from quorate.schemas.scores import _doubt
 from quorate.schemas.scores._doubt import Confidence, Doubt, Margins, PooledDoubt
-from quorate.use.export import _card_limits
 from quorate.workers.scoring._doubt_sums import _margins, in_bins
 from quorate.workers.scoring.owner_scores import Scored
 from quorate.workers.scoring.scorer import Scorer
@@ -121,9 +122,11 @@ def reported(**facts):
     )
 
 
-def limits(doubt, rate_of_run=None, **more):
+def limits(doubt, rate_of_run=None, *, is_of_site=False):
     facts = AdapterFacts.model_construct(backbone=Choice(name="tiny"), classes=("x", "y"), doubt=doubt)
-    return " ".join(_card_limits.section(facts, rate_of_run, **more))
+    experiment = {"evaluate": {"error_rate": rate_of_run}}
+    evaluations = Evaluations([Event(event="started", at=0, wall=0, version=0, facts={"experiment": experiment})])
+    return " ".join(_limits.section(evaluations, Exported(facts), is_of_site=is_of_site).sentences)
 
 
 def test_a_promise_names_the_owners_that_it_leaves_out():

@@ -8,7 +8,7 @@ from scipy.stats import binomtest
 
 from quorate.learning.linear.few_labels import Labels
 from quorate.orchestrator.outcome.summary import scores_at
-from quorate.reports import short_report
+from quorate.reports import _result, run_document
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
@@ -23,9 +23,7 @@ def said(**owners):
     facts += [("evaluated", name, own) for name, own in owners.items()]
     known = Evaluations(Event(event=kind, at=0, wall=0, version=1, client=who, facts=own) for kind, who, own in facts)
     report = Report.model_construct(run="joint", status="finished", **scores_at(known, 1))
-    return " ".join(
-        " ".join([short_report.caveat(report), *short_report.result(report), *short_report.worries(report)]).split()
-    )
+    return " ".join(" ".join([_result.caveat(report), *_result.result(report), *run_document.worries(report)]).split())
 
 
 def owner(images, right, zero_shot=0, **more):

@@ -1,13 +1,15 @@
 """The first screen of a run's document answers a reviewer's questions, in the same plain words everywhere."""
 
 import html
+import io
 import re
 from pathlib import Path
 
 import pytest
+from rich.console import Console
 
 from quorate.orchestrator.outcome import summary
-from quorate.reports import next_steps, plain_text, run_document
+from quorate.reports import as_markdown, next_steps, run_document, run_screen
 from quorate.reports.html.file import notebook_text
 from quorate.reports.html.templates import template
 from quorate.reports.screen import HEIGHT
@@ -54,7 +56,7 @@ def test_text_page_notebook_and_card_begin_with_the_same_plain_sentences(experim
     events = journal(experiment, EARLIER)
     report, document = report_of(events), document_of(events)
     page = template("document.html").render(document=document).partition("</header>")[0]
-    lines = plain_text.summary_lines(report, Path("elsewhere"), 80, events=events)
+    lines = run_screen.summary_lines(report, Path("elsewhere"), 80, events=events)
     assert len(lines) <= HEIGHT
     assert all(text in words(" ".join(lines)) for text in (*document.result, *(p.gist for p in document.points)))
     shown = [
@@ -161,3 +163,33 @@ def test_a_run_that_fails_before_its_first_version_has_no_score_and_claims_no_up
     page = template("document.html").render(document=document).partition("<body>")[2]
     assert "has failed" in page and "50.0" not in page
     assert ("sent numbers" in page) == has_updates
+
+
+def test_text_page_and_card_have_the_same_limits_privacy_and_method_once():
+    events = journal(MASKS)
+    document = document_of(events)
+    console = Console(file=io.StringIO(), width=1000)
+    run_screen.print_report(report_of(events), Path("elsewhere"), console, events=events)
+    page = html.unescape(template("document.html").render(document=document))
+    card = model_card.write(told(*events, method={"name": "logistic"})).replace("\\", "")
+    sections = {section.key: section.sentences for section in document.sections}
+    for said in (*sections["limits"], *sections["privacy"], sections["method"][0]):
+        assert [text.count(said) for text in (console.file.getvalue(), page, card)] == [1, 1, 1], said
+
+
+@pytest.mark.parametrize("zero_shot", [{}, {"zero_shot": 0.5}])
+def test_a_run_without_zero_shot_scores_does_not_speak_of_them(zero_shot):
+    scores = [event("evaluated", site, 1, accuracy=5 / 6, examples=6, **zero_shot) for site in SITES]
+    document = document_of(journal(MASKS, *scores, images=0))
+    said = " ".join([*as_markdown.first_screen(document), *as_markdown.sections(document.sections)])
+    assert "83.3" in said and bool(re.search("(?i)zero-shot|without training", said)) == bool(zero_shot)
+
+
+def test_it_gives_the_gain_of_joining_over_all_test_images_beside_the_mean_over_owners():
+    def scored(site, images, alone):
+        own = {"before": alone, "after": 0.9, "variance": 0.2 / images, "cubes": images**-2, "images": images}
+        facts = {"baselines": {"alone": alone, "joint": 0.9, "variance": 0.2 / images}, "examples": images}
+        return event("evaluated", site, 1, accuracy=0.9, comparisons={"own_images": own}, **facts)
+
+    said = answers(journal(MASKS, scored("east", 300, 0.9), scored("west", 100, 0.5), images=0))["Did joining help?"]
+    assert all(fact in said for fact in ("+20.0 ±", "400 images", "80.0 %", "90.0 %", "+10.0 points"))

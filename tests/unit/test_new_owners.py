@@ -5,7 +5,7 @@ import pytest
 import quorate
 from quorate.api.functions import read
 from quorate.orchestrator.outcome import new_owners
-from quorate.reports import short_report
+from quorate.reports import _result
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.report import Accuracies, Best, HeldOut, Report
 from quorate.schemas.run_records import Event
@@ -54,7 +54,7 @@ def test_the_result_shows_the_held_out_accuracy_of_the_version_that_validation_c
     accuracy = Accuracies(final={"north": 0.9}, held_out={"sketch": HeldOut(final=0.8)})
     best = Best(version=version, validation=0.9, mean=0.95, held_out={"sketch": 0.85})
     report = Report.model_construct(run="pacs", status="finished", version=200, accuracy=accuracy, best=best)
-    said = " ".join(" ".join(short_report.remarks(report)).split())
+    said = " ".join(" ".join(_result.remarks(report)).split())
     chosen = "Version 10 did best on the validation images, and --best uses it: 95.0 %, and held out sketch 85.0 %."
     assert (f"These scores are of the last version. {chosen}" in said, "--best" in said) == (is_shown, is_shown)
 

@@ -7,8 +7,8 @@ import pytest
 
 from quorate.cli.run import print_result
 from quorate.learning import methods
-from quorate.reports import next_steps, short_report
-from quorate.reports._sections import verdicts
+from quorate.reports import _result, next_steps, run_document, run_screen
+from quorate.reports.run_document import verdicts
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.report import Accuracies, Report
 from quorate.schemas.scores._trust import Contradiction, CopyCounts, NearCopies, Trust
@@ -80,7 +80,7 @@ def test_scores_of_personal_models_are_named_so_and_the_steps_take_such_a_model(
     report = _report("r", Benefit(mean=gain, clients={"ann": gain, "bob": gain}))
     report = report.model_copy(update={"accuracy": Accuracies(final={"ann": 0.5, "bob": 0.5})})
     report = report.model_copy(update={"headline": Headline(score=share_of(0.5, 1000), images=1000, units=1000)})
-    said = "\n".join(short_report.result(report, method))
+    said = "\n".join(_result.result(report, method))
     assert said.startswith("Result: the personal models have an") and "joint" not in said
     uses = {"quorate evaluate r NEW_IMAGES", "quorate serve r", "quorate predict r NEW_IMAGES"}
     assert {f"{use} --owner ann" for use in uses} < set(_commands(report, method={"name": method}))
@@ -101,7 +101,7 @@ def test_a_finding_is_one_worry_and_contradictions_come_first() -> None:
     copies = NearCopies.of({"ann": CopyCounts(searched=200, found=100)})
     crossed = Contradiction(fewer=("ann",), more=("bob", "cy"), classes=("cat", "dog"), zero_shot_agrees_with="more")
     report = _report("r").model_copy(update={"trust": Trust(near_copies=copies, contradictions=(crossed,))})
-    labels, leak = short_report.worries(report)
+    labels, leak = run_document.worries(report)
     assert labels.startswith("the labels of ann contradict") and "no accuracy" in leak and "100 of 200" in leak
     assert len(list(verdicts(report))) == 4, "the full report has the details and the cures"
 
@@ -109,7 +109,7 @@ def test_a_finding_is_one_worry_and_contradictions_come_first() -> None:
 @pytest.mark.parametrize(("status", "content"), [("finished", "result"), ("failed", "report"), ("cancelled", "report")])
 def test_the_ending_calls_no_pause_training_and_no_failure_a_result(status: str, content: str) -> None:
     report = _report("r").model_copy(update={"status": status, "seconds": 22 * 60})
-    assert short_report.ending(report, Path("r")) == f"Ended after 22 min; r/ holds the {content}."
+    assert run_screen.ending_of(report, Path("r")) == f"Ended after 22 min; r/ holds the {content}."
 
 
 @pytest.mark.parametrize("verbose", [False, True])

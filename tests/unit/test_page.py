@@ -11,9 +11,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.infra.settings import require_extra
-from quorate.reports import plain_text, run_document
+from quorate.reports import run_document, timeline_text
 from quorate.reports._classes import taken_for
-from quorate.reports._sections import Room
+from quorate.reports.document import Room
 from quorate.reports.html import page, run_tables
 from quorate.reports.html.charts import NAMED, charts
 from quorate.reports.html.confusion import MOST, matrix
@@ -278,7 +278,7 @@ def test_of_hundreds_of_clients_and_versions_the_page_stays_small() -> None:
 def test_the_row_of_a_version_says_who_was_late_and_why_others_are_missing(usual_page: str) -> None:
     assert "without bob" in usual_page and "late bob (1)" in usual_page
     made: TimelineRound = told(EVENTS).timeline.rounds[0]
-    assert plain_text.round_notes(made, 80) == ["counted ann", "without bob"], (
+    assert timeline_text.round_notes(made, 80) == ["counted ann", "without bob"], (
         "who was in stands in the plot, not in the row"
     )
     assert ">in ann" not in usual_page

@@ -16,7 +16,7 @@ from quorate.data.encoding.encoding_progress import REPORT_EVERY_S, Step
 from quorate.infra.terminal.formatting import percent, size, stdout
 from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
-from quorate.reports.plain_text import print_report, print_summary
+from quorate.reports.run_screen import print_report, print_summary
 from quorate.reports.timeline import TimelineBuilder
 from quorate.schemas.causes import Cause
 from quorate.schemas.messages import overdue

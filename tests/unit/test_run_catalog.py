@@ -13,7 +13,7 @@ from quorate.cli import runs
 from quorate.infra.settings import Settings
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import run_folder
-from quorate.reports import plain_text
+from quorate.reports import timeline_text
 from quorate.reports.run_catalog import RunCatalog
 from quorate.reports.timeline import TimelineBuilder
 from quorate.schemas.errors import BlobError, BlobUnavailable, ConfigError
@@ -127,7 +127,7 @@ def test_a_failed_run_is_listed_with_its_name_and_told_with_the_round_that_faile
     assert told.open is not None and {g.reason for g in told.open.lost} == {
         "did not finish within the deadline of 30 s (rounds.deadline_s)"
     }
-    plain_text.print_timeline(told, Console(width=80))
+    timeline_text.print_timeline(told, Console(width=80))
     assert "(failed)" in capsys.readouterr().out
 
 

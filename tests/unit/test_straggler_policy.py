@@ -8,7 +8,7 @@ from quorate.orchestrator.engine.core.stragglers import required_owners
 from quorate.orchestrator.engine.effects import awaited_clients
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.straggler_policy import Reason, about_slow_sites
-from quorate.reports.short_report import waiting_for
+from quorate.reports.timeline_text import waiting_for
 from quorate.schemas.decisions import Invited, Offline
 from quorate.schemas.events import first
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description, Split

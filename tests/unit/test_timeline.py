@@ -11,7 +11,7 @@ from rich.console import Console
 
 from quorate.infra.state_store.stream import Entry
 from quorate.infra.terminal import formatting
-from quorate.reports import plain_text
+from quorate.reports import timeline_text
 from quorate.reports.timeline import OpenRound, TimelineBuilder
 from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Asked, Decision, Expired, Resent, Retried
@@ -63,7 +63,7 @@ EVENTS = [
 
 def test_the_second_line_says_how_updates_were_protected_and_the_json_does_not() -> None:
     timeline, out = RunTimeline(run="r", status="unfinished", protection="updates are masked"), io.StringIO()
-    plain_text.print_timeline(timeline, Console(file=out))
+    timeline_text.print_timeline(timeline, Console(file=out))
     assert out.getvalue().splitlines()[1] == "updates are masked" and "protection" not in timeline.model_dump()
 
 
@@ -229,7 +229,7 @@ def many(count: int) -> TimelineRound:
 
 def text(told: RunTimeline, width: int) -> str:
     console = Console(file=io.StringIO(), width=width, _environ={}, legacy_windows=False)
-    plain_text.print_timeline(told, console)
+    timeline_text.print_timeline(told, console)
     assert isinstance(console.file, io.StringIO)
     return console.file.getvalue()
 
@@ -263,12 +263,12 @@ def test_a_story_fits_the_screen_with_names_of_few_and_counts_of_many(count: int
 
 
 def test_numbers_stand_under_their_heads() -> None:
-    line = plain_text.round_numbers(many(300))
+    line = timeline_text.round_numbers(many(300))
     counts = {"asked": "300", "counted": "100", "late": "100", "without": "100", "rejected": "100", "lost": "200"}
     seconds = {"t s": "12345.6", "quorum s": "1234.5", "grace s": "100.0", "mean %": "50.0"}
     for head, number in {**counts, **seconds}.items():
         end = (
-            plain_text._columns(plain_text.COLUMNS).index(f" {head} " if head != "mean %" else f" {head}")
+            timeline_text._columns(timeline_text.COLUMNS).index(f" {head} " if head != "mean %" else f" {head}")
             + len(head)
             + 1
         )
@@ -277,7 +277,7 @@ def test_numbers_stand_under_their_heads() -> None:
 
 def test_of_one_version_everything_is_told() -> None:
     console = Console(file=io.StringIO(), width=80, _environ={}, legacy_windows=False)
-    plain_text.print_round(many(300).model_copy(update={"accuracy": {"ann": 0.25}}), console)
+    timeline_text.print_round(many(300).model_copy(update={"accuracy": {"ann": 0.25}}), console)
     assert isinstance(console.file, io.StringIO)
     shown = console.file.getvalue()
     assert all(f"client-{i:03}" in shown for i in range(300))
@@ -314,14 +314,14 @@ def test_what_comes_from_a_worker_does_not_drive_the_terminal() -> None:
     ],
 )
 def test_how_a_run_stands_is_one_line(timeline: RunTimeline, said: str) -> None:
-    assert plain_text.run_status(timeline) == said
+    assert timeline_text.run_status(timeline) == said
 
 
 @pytest.mark.parametrize(("status", "word"), [("finished", "ended"), ("failed", "ended"), ("running", "last event")])
 def test_a_run_that_has_ended_is_not_waited_for(status: str, word: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("quorate.infra.terminal.formatting.time.time", lambda: 1_000_000.0)
     timeline = RunTimeline.model_validate({"run": "r", "status": status, "versions": 2, "last": 999_988.0})
-    assert plain_text.run_status(timeline).endswith(f", {word} 12 s ago")
+    assert timeline_text.run_status(timeline).endswith(f", {word} 12 s ago")
 
 
 def test_the_time_since_is_in_the_unit_that_fits(monkeypatch: pytest.MonkeyPatch) -> None:

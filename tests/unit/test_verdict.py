@@ -9,8 +9,8 @@ from rich.console import Console
 from quorate.orchestrator.engine.core import validation
 from quorate.orchestrator.engine.effects.update_checks import unusable_personal_model
 from quorate.orchestrator.outcome import summary
-from quorate.reports import plain_text
-from quorate.reports._sections import verdicts
+from quorate.reports import run_screen
+from quorate.reports.run_document import verdicts
 from quorate.schemas.messages import BlobRef, ClientResult
 from quorate.schemas.run_records import Candidate, OpenTask, Validation
 from quorate.schemas.scores.benefit import Benefit
@@ -43,7 +43,7 @@ def started(**experiment):
 
 def printed(found):
     console = Console(file=io.StringIO(), width=80)
-    plain_text.print_report(found, Path("elsewhere"), console)
+    run_screen.print_report(found, Path("elsewhere"), console)
     return console.file.getvalue()
 
 

@@ -10,12 +10,10 @@ from typing import Any
 
 from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.outcome.owner_intervals import owner_interval
-from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import AskedEvent, ClosedEvent, Problem, facts_of, of_type
 from quorate.schemas.from_events.evaluations import Evaluation, Evaluations
 from quorate.schemas.from_events.measure import measured
 from quorate.schemas.from_events.ranking import ranking_at
-from quorate.schemas.from_events.retrieval import retrieval_at
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.messages import ALL
@@ -23,10 +21,9 @@ from quorate.schemas.method_profile import profile_of
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.report import Accuracies
 from quorate.schemas.run_records import Event, LedgerEntry
-from quorate.schemas.scores.class_scores import Cell, ClassScores, Scores
+from quorate.schemas.scores.class_scores import Cell, ClassScores
 from quorate.schemas.scores.headline import Measure
 from quorate.schemas.scores.ranking import Ranking
-from quorate.schemas.scores.retrieval import RetrievalScores
 
 OUTCOMES = ("counted", "late", "rejected", "lost", "without")
 """What can become of a client in a round, as TimelineRound calls it. If several are true, the first one is shown."""
@@ -76,11 +73,10 @@ class Cause:
 class PageData:
     """All figures of a page. seconds: from the first to the last event, by the run's clock.
 
-    evaluated: the last version with a known accuracy. scores, zero_shot_scores: means over the classes, after the
-    training and before it. loss: the mean over the updates of a version. lags: {lag: updates}. bytes_up,
-    bytes_down: per round, and at the end what came after the last round. privacy: the spent budget by version.
-    left_out: who is missing from the mean, for the versions that lack somebody.
-    measure: of `accuracy`, the clients and their curves. ranking, retrieval, early: of the version `evaluated`.
+    evaluated: the last version with a known accuracy. loss: the mean over the updates of a version.
+    lags: {lag: updates}. bytes_up, bytes_down: per round, and at the end what came after the last round.
+    privacy: the spent budget by version. left_out: who is missing from the mean, for the versions that lack somebody.
+    measure: of `accuracy`, the clients and their curves. ranking: of the version `evaluated`.
     first_version: from which the training has started anew; 0 if it has not.
     """
 
@@ -92,8 +88,6 @@ class PageData:
     evaluated: int | None
     classes: tuple[ClassScores, ...]
     confusion: tuple[Cell, ...]
-    scores: Scores
-    zero_shot_scores: Scores
     clients: tuple[Client, ...]
     curves: Mapping[str, Curve]
     domains: Mapping[str, Curve]
@@ -112,9 +106,7 @@ class PageData:
     left_out: Mapping[int, tuple[str, ...]]
     measure: Measure = "accuracy"
     ranking: Ranking | None = None
-    early: EarlyModel | None = None
     first_version: int = 0
-    retrieval: RetrievalScores | None = None
 
     @property
     def shared_domains(self) -> bool:
@@ -139,8 +131,6 @@ def page_data(timeline: RunTimeline, events: Sequence[Event]) -> PageData:
         evaluated=latest,
         classes=evaluations.class_scores(latest or 0),
         confusion=evaluations.confusion(latest or 0),
-        scores=evaluations.scores(latest or 0),
-        zero_shot_scores=evaluations.zero_shot_scores(latest or 0),
         clients=tuple(_clients(events, totals, accuracy, latest or 0, measure)),
         curves=curves(lambda v: v.clients),
         domains=curves(lambda v: v.domains),
@@ -159,8 +149,6 @@ def page_data(timeline: RunTimeline, events: Sequence[Event]) -> PageData:
         seconds=events[-1].at - events[0].at if events else 0.0,
         measure=measure,
         ranking=ranking_at(totals.evaluations, latest or 0),
-        retrieval=retrieval_at(totals.evaluations, latest or 0),
-        early=evaluations.early_start.model_at(latest or 0),
         first_version=evaluations.early_start.first_version,
     )
 

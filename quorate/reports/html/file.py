@@ -9,6 +9,7 @@ from quorate.infra.settings import require_extra
 from quorate.orchestrator.storage.run_folder import FOLDER
 from quorate.reports import run_document
 from quorate.reports.attachments import attached_to
+from quorate.reports.document import BRIEF
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.comparison import Comparison
 from quorate.schemas.from_events.short_names import short_names_in, shortened
@@ -44,7 +45,7 @@ def notebook_text(report: Report, events: Sequence[Event], folder: Path) -> str:
     from quorate.reports.html.templates import template  # noqa: PLC0415
 
     report, events = shortened((report, list(events)), short_names_in(events))
-    document = run_document.of_run(report, events, attached=attached_to(folder))
+    document = run_document.of_run(report, events, BRIEF, attached_to(folder))
     return template("notebook.html").render(document=document)
 
 

@@ -16,8 +16,8 @@ from markupsafe import Markup
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.reports import run_document
-from quorate.reports._sections import Room
 from quorate.reports.attachments import NOTHING, Attached
+from quorate.reports.document import Room
 from quorate.reports.html import run_tables, templates
 from quorate.reports.html.charts import NAMED, charts
 from quorate.reports.html.confusion import matrix

@@ -1,10 +1,9 @@
 """The tables on the rounds, which only the page of a run has. The template escapes them."""
 
 from quorate.infra.terminal.formatting import listed, percent, share
-from quorate.reports._tables import ROUND_COUNTS, UPDATE_COUNTS
 from quorate.reports.document import Rows
 from quorate.reports.html.data import Client, PageData
-from quorate.reports.plain_text import round_notes
+from quorate.reports.timeline_text import ROUND_COUNTS, UPDATE_COUNTS, round_notes
 from quorate.schemas.from_events.timeline import TimelineRound
 
 _NAMED = 20

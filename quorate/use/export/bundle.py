@@ -30,6 +30,7 @@ from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import read_report
 from quorate.orchestrator.storage.snapshots import is_snapshot
+from quorate.reports._protection import EXACT_AT_SITE, has_exact_figures
 from quorate.reports.attachments import attached_to
 from quorate.schemas.adapter import PERSONAL, AdapterFacts
 from quorate.schemas.advice import Flag
@@ -41,7 +42,7 @@ from quorate.schemas.messages import VISITORS
 from quorate.use import backbone_copy
 from quorate.use.client_model import CLIENTS, has_personal_models, personal_adapters
 from quorate.use.description import CONFIG, KEY, Source, describe, scored_model
-from quorate.use.export import _card_privacy, _self_check, decoding_copy, model_card, tuned_files
+from quorate.use.export import _self_check, decoding_copy, model_card, tuned_files
 from quorate.use.export.export_copy import copy_export
 from quorate.use.export.onnx_files import write_onnx
 from quorate.use.open_model import Opened, open_file, site_weights
@@ -266,9 +267,8 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
             attached=attached, model=scored_model(opened.adapter, opened.file, wanted) if attached.results else None,
         )  # fmt: skip
         (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
-    return "\n".join(
-        filter(None, [card.personal_note, *_card_privacy.exact_figures(adapter.facts, first(events, StartedEvent))])
-    )
+    is_exact = has_exact_figures(first(events, StartedEvent), model_card.exported(card))
+    return "\n".join(filter(None, [card.personal_note, EXACT_AT_SITE if is_exact else ""]))
 
 
 def _write_all(folder: Path, opened: Opened, clients: dict[str, Adapter], lineage: object) -> None:

@@ -10,9 +10,9 @@ from quorate.learning.inference.onnx_model import TEXT_SIDE
 from quorate.models import _folder
 from quorate.models._model_files import TOKENIZER
 from quorate.orchestrator.storage import run_folder
+from quorate.reports._protection import EXACT_AT_SITE
 from quorate.schemas.errors import ConfigError
 from quorate.use.description import CONFIG
-from quorate.use.export._card_privacy import EXACT_AT_SITE
 from quorate.use.export.model_card import onnx_content
 from quorate.use.export.onnx_files import ONNX, write_onnx
 from quorate.use.export.tuned_files import HEAD, PEFT

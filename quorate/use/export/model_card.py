@@ -15,22 +15,20 @@ from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.storage import personal_models
 from quorate.orchestrator.storage._lineage import ancestors
 from quorate.reports import as_markdown, run_document
-from quorate.reports._sections import Room
 from quorate.reports.as_markdown import code, table, text
 from quorate.reports.attachments import NOTHING, Attached, ScoredModel
-from quorate.reports.document import Document
+from quorate.reports.document import Document, Markdown, Room
+from quorate.reports.exported import Exported
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.events import ContinuedEvent, StartedEvent, first
 from quorate.schemas.experiment import Fit
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.short_names import short_names_in, shortened
-from quorate.schemas.method_profile import profile_of
 from quorate.schemas.migrations import exposures as stored_exposures
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.use.description import Description
-from quorate.use.export import _card_limits, _card_privacy
 
 PERSONAL_INCLUDED = (
     "`clients/` holds the owners' personal models. The accuracies are theirs. Others use the shared model."
@@ -173,17 +171,8 @@ def write(card: CardData) -> str:
         *as_markdown.sections(urgent),
         *_use(card, has_held_out=bool(held_out)),
         *card.in_other_libraries,
-        *as_markdown.sections(document.sections[len(urgent) :]),
         *earlier_runs(card.events),
-        *_card_limits.section(
-            card.facts,
-            evaluations.spec.get("error_rate"),
-            is_of_site=bool(card.site),
-            by_test=_calibrates_by_test(evaluations),
-            has_own_temperature=card.has_own_temperature,
-        ),
-        *_method(card),
-        *_card_privacy.section(card.facts, card.report, first(card.events, StartedEvent), evaluations),
+        *as_markdown.sections(document.sections[len(urgent) :]),
     ]
     return "\n\n".join(paragraphs) + "\n"
 
@@ -193,7 +182,17 @@ def _document(card: CardData) -> Document:
     report = summary.at_version(card.report, card.events, card.facts.version)
     changes = {"warnings": tuple(stored_exposures.grave(report.warnings)), "early": report.early or card.facts.early}
     report = report.model_copy(update=changes)
-    return run_document.of_run(report, card.events, ROOM, card.attached, card.model)
+    return run_document.of_run(report, card.events, ROOM, card.attached, exported(card))
+
+
+def exported(card: CardData) -> Exported:
+    """What the export adds to the document of its run."""
+    method = plugin_class("quorate.learning.methods", card.facts.method.name)
+    sources = [*_source(method)]
+    if chosen := card.facts.method.params.get("adapter"):
+        name = chosen if isinstance(chosen, str) else chosen["name"]
+        sources += _source(plugin_class("quorate.learning.adapters", name))
+    return Exported(card.facts, card.model, card.has_own_temperature, sources, method.sends)
 
 
 def _head(card: CardData) -> Iterator[str]:
@@ -227,11 +226,6 @@ def _against_alone(card: CardData) -> Iterator[str]:
     elif report.benefit and (own := report.benefit.clients.get(owner)):
         measure = "a balanced accuracy" if report.benefit.balanced else "an accuracy"
         yield _PERSONAL.format(measure, percent(own.personal), percent(own.alone))
-
-
-def _calibrates_by_test(evaluations: Evaluations) -> bool:
-    may_lack_validation = evaluations.spec.get("test_share") or profile_of(evaluations.method).test_share
-    return bool(may_lack_validation) and not any(split.get("val") for split in evaluations.clients.values())
 
 
 def for_whom(facts: AdapterFacts, *, is_for_visitors: bool, has_held_out: bool = False) -> list[str]:
@@ -303,8 +297,8 @@ def _use(card: CardData, *, has_held_out: bool) -> list[str]:
         *(names if card.facts.classes else ["No caption is part of this export."]),
         *([FITS[card.fit]] if card.fit else []),
         *([REDUCED] if card.facts.backbone.params.get("reduced_decoding") else []),
-        "The export was made with these versions. Another version of torch may not load `adapter.pt2`.",
-        TRUST_THE_PROGRAM,
+        *filter(None, [card.personal_note]),
+        f"Quorate {__version__} made this export. Another version of torch may not load it. {TRUST_THE_PROGRAM}",
         f"Backbone: {text(_backbone(card))}, fingerprint `{card.facts.backbone_fingerprint}`. "
         f"{OTHER_BACKBONES[card.is_cached]}",
     ]
@@ -326,33 +320,11 @@ def earlier_runs(events: Sequence[Event]) -> list[str]:
     return ["## Earlier runs", INHERITED, table(("run", "version", "owners"), rows), *notes]
 
 
-def _method(card: CardData) -> list[str]:
-    method, report = card.facts.method, card.report
-    params = ", ".join(f"{k}={v}" for k, v in method.params.items()) or "default"
-    paragraphs = ["## Method", f"`{method.name}`, parameters: {text(params)}."]
-    paragraphs += _source(plugin_class("quorate.learning.methods", method.name))
-    if "adapter" in method.params:
-        chosen = method.params["adapter"]
-        name = chosen if isinstance(chosen, str) else chosen["name"]
-        paragraphs += [f"Its adapter is `{name}`.", *_source(plugin_class("quorate.learning.adapters", name))]
-    if card.is_personal:
-        paragraphs.append(card.personal_note)
-    return [
-        *paragraphs,
-        f"Run {report.run}: {report.status}, version {card.facts.version}, seed {report.seed}. "
-        f"SHA-256 of the tensors: `{card.facts.sha256}`.",
-        f"Trained with quorate {report.code_version}, exported with "
-        f"quorate {__version__}, {', '.join(f'{name} {version(name)}' for name in LIBRARIES)}.",
-    ]
-
-
 def _source(plugin: type[Any]) -> Iterator[str]:
     """Only methods must name a paper and their deviations; an adapter may lack either."""
     if paper := getattr(plugin, "paper", ""):
-        yield f"Source: {paper}."  # Markdown already
-    if deviations := getattr(plugin, "deviations", ()):
-        yield "Differences from the source:"
-        yield "\n".join(f"- {d}" for d in deviations)
+        differs = " Quorate differs from it, as its documentation says." if getattr(plugin, "deviations", ()) else ""
+        yield Markdown(f"Source: {paper}.{differs}")
 
 
 def _backbone(card: CardData) -> str:

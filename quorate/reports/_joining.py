@@ -1,13 +1,14 @@
-"""The tables of the verdict as rows of text. The terminal, the page, the model card and notebooks all show these."""
+"""Whether joining has helped, on the first screen and in a section, and the section on the earlier model."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from typing import Self
 
 from quorate.infra.terminal.formatting import percent
-from quorate.orchestrator.outcome._sentences import points
+from quorate.orchestrator.outcome import _sentences
+from quorate.orchestrator.outcome._sentences import Detail, has_interval, is_level, points
 from quorate.orchestrator.outcome._topics import Topic, earlier, first_key, topics
 from quorate.orchestrator.outcome.untested import legend, marked
-from quorate.reports.document import Row, Rows
+from quorate.reports.document import Room, Row, Rows, Section, first_rows, percents
 from quorate.schemas.from_events.measure import measure_of
 from quorate.schemas.report import Report
 from quorate.schemas.scores._paired import Difference
@@ -15,15 +16,11 @@ from quorate.schemas.scores.benefit import Benefit, Gain, Question
 
 COLUMNS = {"joint": "joint", "personal": "personal", "variants": "variant"}
 """The heading of the run's scores, by `Report.scored_with`."""
-ROUND_COUNTS = ("asked", "counted", "late", "without", "rejected", "lost")
-"""The fields of a `TimelineRound` that the tables of versions count."""
-UPDATE_COUNTS = ("asked", "accepted", "late", "rejected", "lost")
-"""The fields of a `LedgerEntry` that the tables of owners show."""
-WITHIN_OWNERS = "These AUCs compare images within each owner, so they differ from the result."
 _FIGURES = {
-    "accuracy": "For the second question, alone is fitted with each class counting the same. For the third, validation "
-    "images choose the better of these two fits. Accuracies are in % and gains in points.",
-    "AUC": f"The figures are mean AUCs in %, and gains in points. {WITHIN_OWNERS}",
+    "accuracy": "For the second question, it is fitted with each class counting the same, and for the third in the "
+    "better of the two ways. Accuracies are in % and gains in points.",
+    "AUC": "The figures are mean AUCs in %, and gains in points. These AUCs compare images within each owner, so they "
+    "differ from the result.",
     "recall": "The figures are mean recalls in % among each owner's test images, and gains in points.",
 }
 
@@ -39,21 +36,93 @@ class GainCell(str):
         return cell
 
 
-def meaning(report: Report) -> str:
-    """How to read the tables of the questions."""
+def in_plain_words(report: Report) -> Iterator[str]:
+    """The answer on the owners' own images, and on the others' images. The rest only where their answer differs."""
+    if report.headline.unstated == "near_copies":
+        yield "Unknown, because the run has no score."
+        return
+    answers = [(topic, topic.joint.mean) for topic in topics(report) if topic.joint.mean and report.benefit]
+    if not (answers and report.benefit):
+        yield "Unknown: no owner's own model was compared with the joint one."
+        return
+    if report.benefit.baseline:
+        yield f"The owners did not join; this is about the method {report.benefit.baseline}."
+    (main, gain), *others = answers
+    chance = ", which may be chance" if _answer(gain) == "Unclear" else ""
+    yield f"{_answer(gain)} {main.words} ({_gain(gain, ' points against training alone')}{chance})."
+    yield Detail("These gains are means over the owners, in percentage points; ± is the range that chance leaves open.")
+    yield from map(Detail, _over_all_images(report.benefit))
+    for topic, mean in others:
+        if topic.key == "other_owners" or _answer(mean) != _answer(gain):
+            yield f"{_answer(mean)} {topic.words} ({_gain(mean)})."
+    for personal in (topic.personal.mean for topic, _ in answers if topic.personal and topic.personal.mean):
+        if _answer(personal) != _answer(gain):
+            yield f"{_answer(personal)} with a personal model for each owner ({_gain(personal)})."
+    fewest = min(len(topic.joint.owners) for topic, _ in answers)
+    owners = len(report.accuracy.final)
+    if 0 < fewest < owners:
+        yield f"Some of this covers only {fewest:,} of {owners:,} owners."
+
+
+def _over_all_images(benefit: Benefit) -> Iterator[str]:
+    if overall := benefit.overall:
+        model = "a personal model for each owner" if benefit.personal else "the run's model"
+        gain, low, high = (f"{100 * end:+z.1f}" for end in (overall.gain.value, overall.gain.low, overall.gain.high))
+        yield (
+            f"On all {overall.images:,} images of the run's test, training alone gives {percent(overall.alone)}, and "
+            f"{model} {percent(overall.joined)} ({gain} points, 95 % interval {low} to {high})."
+        )
+
+
+def _answer(mean: Difference) -> str:
+    if mean.margin is None:
+        return "Unknown"
+    return {1: "Yes", -1: "It hurt", 0: "No difference" if is_level(mean) else "Unclear"}[mean.sign]
+
+
+def _gain(mean: Difference, unit: str = "") -> str:
+    margin = f" ± {100 * mean.margin:.1f}" if mean.margin is not None and has_interval(mean) else ""
+    return f"{100 * mean.gain:+z.1f}{margin}{unit}"
+
+
+def section(report: Report, room: Room) -> Section:
+    """Return the section on joining."""
+    key = "joining"
+    title = "Did joining help?"
+    sentences = list(_sentences.joining(report))
+    if report.headline.unstated == "near_copies":
+        return Section(key, title)
+    if report.benefit is None:
+        return Section(key, title, sentences)
+    if not room.has_gains:
+        worries = [said for said in sentences if not isinstance(said, Detail)]  # the table has the others
+        return Section(key, title, worries, _questions(report), note=_meaning(report))
+    owners = list(_details(report, report.benefit, room.rows, with_commonest=room.is_wide))
+    return Section(key, title, sentences, _questions(report), owners, _meaning(report))
+
+
+def against_earlier(report: Report, room: Room) -> Section:
+    """Return the section on the model of `start_from`."""
+    sentences = list(_sentences.against_earlier(report))
+    details = list(_change(report, room.rows))
+    note = "This run started from the earlier model. Both were scored on the same test images."
+    if report.change and report.change.added:
+        note += " The rows of owners leave out the new classes, which the earlier model never names."
+    return Section("earlier", "The earlier model", sentences, details=details, note=note if details else "")
+
+
+def _meaning(report: Report) -> str:
     has_personal = report.benefit and report.benefit.mean.personal is not None
     model = "the model of the run" if report.scored_with == "joint" else "that owner's model of the run"
-    alone = "the method cca" if report.retrieval else "a tuned logistic regression"
     adapted = f" {_adapted(report).capitalize()} is the {_column(report)} model, adapted by the owner."
     return (
-        f"Alone is {alone} on one owner's images, and {_column(report)} is {model}. "
-        f"{_FIGURES[measure_of(report)]} The intervals count patients or other groups, and all of them together have "
-        "95 % confidence. A gain is unclear if its interval is too wide to say anything."
-        + (adapted if has_personal else "")
+        f"{_column(report).capitalize()} is {model}.{adapted if has_personal else ''} Alone is a tuned "
+        f"{'search' if report.retrieval else 'linear'} model of one owner's images. {_FIGURES[measure_of(report)]} "
+        "The table has means over the owners. All its intervals together have 95 % confidence."
     )
 
 
-def questions(report: Report) -> Rows | None:
+def _questions(report: Report) -> Rows | None:
     """The means over the owners for the three questions, and for the personal models."""
     rows: list[Row] = []
     for number, topic in enumerate(topics(report), start=1):
@@ -81,7 +150,7 @@ def _all_models(report: Report, benefit: Benefit, topic: Topic, most: int, *, wi
     return Rows(f"accuracy in % {topic.words}", tuple(head), rows, row("all", benefit.mean, None))
 
 
-def details(report: Report, benefit: Benefit, most: int, *, with_commonest: bool) -> Iterator[Rows]:
+def _details(report: Report, benefit: Benefit, most: int, *, with_commonest: bool) -> Iterator[Rows]:
     """The owners for each of the three questions that was asked."""
     for topic in topics(report):
         if measure_of(report) == "accuracy" and topic.key == first_key(benefit):
@@ -93,7 +162,7 @@ def details(report: Report, benefit: Benefit, most: int, *, with_commonest: bool
         yield from _of_question(topic.personal, f"{title}, with personal models", (*names, _adapted(report)), most)
 
 
-def change(report: Report, most: int) -> Iterator[Rows]:
+def _change(report: Report, most: int) -> Iterator[Rows]:
     """With `start_from`: the earlier model and the result, for the owners and for the classes."""
     found, versions = earlier(report), ("earlier model", f"version {report.version}")
     yield from _of_question(found, f"{measure_of(report)} in %", ("owner", *versions), most)
@@ -103,12 +172,6 @@ def change(report: Report, most: int) -> Iterator[Rows]:
         rows = _rows({marked(name, unlearned): gain for name, gain in found.classes.items()}, most)
         title = "recall in %" + legend(found.classes, unlearned)
         yield Rows(title, ("class", *versions, "gain"), [*rows, *untested], by="class")
-
-
-def first_rows(rows: Sequence[Row], most: int) -> list[Row]:
-    """The first rows in the order of their names, and how many more there are."""
-    more = [(f"{len(rows) - most:,} more", *[""] * (len(rows[0]) - 1))] if len(rows) > most else []
-    return [*sorted(rows[:most], key=tuple), *more]
 
 
 def _column(report: Report) -> str:
@@ -134,8 +197,3 @@ def _cells(difference: Difference | None) -> Row:
     if difference is None:
         return "–", "–", "–"
     return *percents(difference.before, difference.after), GainCell(difference)
-
-
-def percents(*values: float | None) -> Iterator[str]:
-    """The cells of shares in a table whose title names the unit."""
-    return (percent(value, unit="") for value in values)

@@ -1,37 +1,27 @@
-"""Prints a run as text: a line of numbers per version, with names below it where they fit, and the report."""
+"""Prints how the rounds of a run went: in a few sentences, and as a line of numbers for each version."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
-from pathlib import Path
 
 from rich.console import Console
 
 from quorate.data.multimaps import lists_by_key
-from quorate.infra import settings
-from quorate.infra.disk.file_status import is_dir, is_file
 from quorate.infra.terminal.formatting import ago, counted, percent, plain, print_lines, size, wrapped
 from quorate.orchestrator.outcome.absences import not_counting
-from quorate.orchestrator.storage.journal import FILE as JOURNAL
-from quorate.orchestrator.storage.journal import read_journal
-from quorate.reports import as_text, next_steps, run_document, short_report
-from quorate.reports._tables import ROUND_COUNTS, UPDATE_COUNTS
-from quorate.reports.attachments import attached_to
-from quorate.reports.document import Document, Rows, Section
-from quorate.reports.screen import Step, step_lines
-from quorate.schemas.advice import Command, Flag
-from quorate.schemas.events import StartedEvent, first
-from quorate.schemas.from_events.short_names import short_names_in, shortened
+from quorate.reports.document import Rows, Section, sentence
+from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
 from quorate.schemas.messages import ALL
+from quorate.schemas.migrations import exposures as stored_exposures
 from quorate.schemas.privacy import unit_word
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event, LedgerEntry
-from quorate.schemas.scores._trust import examples_file
+from quorate.schemas.waiting import WaitingEvent
 
-_MOST_GRAVE = 5
-"""So many of the gravest worries are shown beside the first other worry, even if they do not fit the screen."""
-
+ROUND_COUNTS = ("asked", "counted", "late", "without", "rejected", "lost")
+"""The fields of a `TimelineRound` that the tables of versions count."""
+UPDATE_COUNTS = ("asked", "accepted", "late", "rejected", "lost")
+"""The fields of a `LedgerEntry` that the tables of owners show."""
 COLUMNS = {
     "v": 4, "t s": 8, "asked": 5, "counted": 7, "late": 5, "without": 7, "rejected": 8, "lost": 5, "quorum s": 8,
     "grace s": 7, "mean %": 6,
@@ -40,7 +30,42 @@ COLUMNS = {
 INDENT = "     "
 LONGEST_REASON = 66
 """Characters after which a reason is cut. Those of the orchestrator itself are shorter."""
-_DEMO = "The owners are design teams, who train one model without sharing their icons."
+
+
+def so_far(run: RunTimeline, *, is_ready: bool = False, events: Sequence[Event] = ()) -> list[str]:
+    """How far a run without a report is. events: its journal, which shows an early model."""
+    state = {"unfinished": "was interrupted", "failed": "has failed"}.get(run.status, f"is {run.status}")
+    result = f"{run.run}@{run.version} is ready to use, without a verdict yet" if is_ready else "none yet"
+    start = EarlyStart(events)
+    version = start.first_version - 1 if start.first_version and not is_ready else run.version
+    if version in start.held and (early := start.model_at(version)):
+        result = f"{run.run}@{version} is ready to use; {early}"
+    said = [f"Result: {result}. Run {run.run} {state} at version {run.version} of {run.versions}."]
+    said += [f"reason: {run.reason}"] if run.reason else []
+    for of in run.scores[-1:]:
+        latest = f"The latest {of.headline.name} is {of.headline} in {scored_version(of.version)}"
+        weakest = (
+            f", and {percent(of.worst)} at the weakest owner" if of.headline.score and of.worst is not None else ""
+        )
+        said.append(f"{latest}{not_counting(of.left_out)}{weakest}.")
+    if run.waiting and run.waiting.who:
+        said.append(f"It is {waiting_for(run.waiting)}.")
+        said += [f"{run.waiting.way_out}."] if run.waiting.way_out else []
+    if run.waiting and run.waiting.meanwhile:
+        said.append(sentence(run.waiting.meanwhile))
+    said += [f"Watch out: {text}." for text in stored_exposures.grave(stored_exposures.in_journal(events))]
+    return said + ([f"Its last event was {ago(run.last)}."] if run.last else [])
+
+
+def scored_version(version: int) -> str:
+    """The version to which scores belong, in words."""
+    return f"version {version}" if version else "version 0, before the training"
+
+
+def waiting_for(waiting: WaitingEvent) -> str:
+    """For whom a run waits, e.g. `paused: waiting for north (no answer)`."""
+    who = ", ".join(waiting.who) + (f" and {waiting.more} more" if waiting.more else "")
+    return f"{'paused: ' if waiting.paused else ''}waiting for {who}{waiting.limit}{waiting.because}"
 
 
 def print_timeline(timeline: RunTimeline, console: Console) -> None:
@@ -88,73 +113,9 @@ def print_round(round_: TimelineRound, console: Console, *, status: str = "") ->
     print_lines(console, "\n".join(lines))
 
 
-def print_summary(
-    report: Report, folder: Path, console: Console, file: Path | None = None, *, events: Sequence[Event] = ()
-) -> None:
-    """Print what a run ends with, on one screen. file: of its experiment. events: if the folder is not here."""
-    print_lines(console, "\n".join(summary_lines(report, folder, console.width, file, events=events)))
-
-
-def summary_lines(
-    report: Report, folder: Path, width: int, file: Path | None = None, *, events: Sequence[Event] = (),
-    takes: Callable[[Step], bool] = lambda _: True,
-) -> list[str]:  # fmt: skip
-    """The lines of `print_summary`. takes: whether the reader can take a step."""
-    events = events or _journal(folder)
-    experiment = first(events, StartedEvent).experiment
-    document = _document(report, folder, events)
-    is_demo = experiment.get("name") == "demo" and next_steps.data_name(experiment) == "icons"
-    ending = short_report.ending(report, folder if _is_on_host(folder) else None)
-    document = replace(document, answers=[*document.answers, *([_DEMO] if is_demo else []), ending])
-    steps = list(filter(takes, next_steps.after_run(report, folder, experiment, file)))
-    kept = min(len(short_report.gravest(report)), _MOST_GRAVE) + 1
-    return as_text.short(document, steps, width, Command("report", report.run, Flag("verbose")), kept)
-
-
-def print_everything(report: Report, folder: Path, console: Console, file: Path | None = None) -> None:
-    """Print what a run ends with under `--verbose`: the whole report, its files and all next steps."""
-    events = _journal(folder)
-    print_report(report, folder, console, events=events)
-    if _is_on_host(folder):
-        print_lines(console, f"{folder}/ holds {', '.join(sorted(p.name for p in folder.iterdir()))}", wrap=True)
-    print_steps(list(next_steps.after_run(report, folder, first(events, StartedEvent).experiment, file)), console)
-
-
-def print_report(report: Report, folder: Path, console: Console, *, events: Sequence[Event] = ()) -> None:
-    """Print the whole document of a run, and how its training went. events: if the folder is not here."""
-    as_text.print_full(_document(report, folder, events or _journal(folder)), console)
-    as_text.print_sections([Section("training", "Training", list(_training(report)), _updates(report))], console)
-    _print_examples(report, console)
-    if report.adapter_sha256:
-        print_lines(console, f"adapter sha256 {report.adapter_sha256}")
-
-
-def _journal(folder: Path) -> list[Event]:
-    """Empty if the folder is elsewhere."""
-    return read_journal(folder) if is_file(folder / JOURNAL) else []
-
-
-def _document(report: Report, folder: Path, events: Sequence[Event]) -> Document:
-    named = shortened(list(events), short_names_in(events))
-    return run_document.of_run(report, named, attached=attached_to(folder))
-
-
-def print_steps(steps: Sequence[Step], console: Console) -> None:
-    """Print an empty line and the steps."""
-    print_lines(console, "\n".join(["", *step_lines(steps, console.width)]))
-
-
-def _is_on_host(folder: Path) -> bool:
-    """Whether the user finds the folder by this path. Where commands are rewritten, it is that of a container."""
-    return is_dir(folder) and not settings.host_commands()
-
-
-def _print_examples(report: Report, console: Console) -> None:
-    """Say where the table of near copies is. A long path is not wrapped, so that it can be copied."""
-    if report.trust and report.trust.near_copies and report.trust.near_copies.is_inflated:
-        file = examples_file(settings.read().cache, report.run)
-        where = f"in {file}" if is_file(file) else "at the owners; each worker's log names the file"
-        print_lines(console, f"near copies are listed {where}")
+def training(report: Report) -> Section:
+    """Return the totals of all rounds."""
+    return Section("training", "Training", list(_training(report)), _updates(report))
 
 
 def _training(report: Report) -> Iterator[str]:

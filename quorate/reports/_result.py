@@ -1,33 +1,28 @@
-"""What a run's document says first: its result, remarks on that, and the worries."""
+"""What a run's document says first: its result, the figures in large type, and remarks on them."""
 
-from collections.abc import Iterator, Sequence
-from pathlib import Path
+from collections.abc import Iterator
 
-from quorate.infra.terminal.formatting import ago, counted, duration, listed, percent
-from quorate.orchestrator.outcome import absences, private_scores, reviews, untested
-from quorate.orchestrator.outcome._sentences import MOST_NAMED, Answer, Detail
+from quorate.infra.terminal.formatting import counted, listed, percent
+from quorate.orchestrator.outcome import private_scores, reviews, untested
+from quorate.orchestrator.outcome._sentences import MOST_NAMED
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.orchestrator.outcome.confidence_intervals import span
-from quorate.reports import _sections, retrieval
+from quorate.reports import retrieval
 from quorate.reports.attachments import Attachment
-from quorate.reports.document import sentence
+from quorate.reports.document import Fact, sentence
 from quorate.reports.next_steps import has_untrained_shared
 from quorate.schemas.advice import Flag, advise
-from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.measure import measure_of, owner_scores
-from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.method_profile import profile_of
-from quorate.schemas.migrations import exposures as stored_exposures
 from quorate.schemas.objective import ACCURACY
+from quorate.schemas.privacy import unit_word
 from quorate.schemas.report import Report
-from quorate.schemas.run_records import Event
 from quorate.schemas.scores._scored import Evaluation
 from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.schemas.scores.class_scores import ranking_scores
-from quorate.schemas.scores.headline import Headline
+from quorate.schemas.scores.headline import Headline, bounds
 from quorate.schemas.scores.intervals import Estimate
 from quorate.schemas.scores.more_labels import lacking, more_labels
-from quorate.schemas.waiting import WaitingEvent
 
 _LONGEST_NAME = 24
 """Characters of the name of the weakest owner. A longer one is left to the table of owners."""
@@ -71,11 +66,6 @@ def remarks(report: Report, method: str = "") -> Iterator[str]:
         yield said
     if has_untrained_shared(report, method) and report.status == "finished":
         yield f"The shared model of {method or 'this method'} stays untrained."
-
-
-def answers(report: Report) -> list[str]:
-    """The sentences of the sections that belong to the result."""
-    return [sentence(s) for section in _sections.sections(report) for s in section.sentences if isinstance(s, Answer)]
 
 
 def _has(headline: Headline) -> str:
@@ -167,73 +157,6 @@ def meaning(report: Report) -> Iterator[str]:
         yield _NO_AUC
 
 
-def so_far(run: RunTimeline, *, is_ready: bool = False, events: Sequence[Event] = ()) -> list[str]:
-    """How far a run without a report is. events: its journal, which shows an early model."""
-    state = {"unfinished": "was interrupted", "failed": "has failed"}.get(run.status, f"is {run.status}")
-    result = f"{run.run}@{run.version} is ready to use, without a verdict yet" if is_ready else "none yet"
-    start = EarlyStart(events)
-    version = start.first_version - 1 if start.first_version and not is_ready else run.version
-    if version in start.held and (early := start.model_at(version)):
-        result = f"{run.run}@{version} is ready to use; {early}"
-    said = [f"Result: {result}. Run {run.run} {state} at version {run.version} of {run.versions}."]
-    said += [f"reason: {run.reason}"] if run.reason else []
-    for of in run.scores[-1:]:
-        latest = f"The latest {of.headline.name} is {of.headline} in {scored_version(of.version)}"
-        weakest = (
-            f", and {percent(of.worst)} at the weakest owner" if of.headline.score and of.worst is not None else ""
-        )
-        said.append(f"{latest}{not_counting(of.left_out)}{weakest}.")
-    if run.waiting and run.waiting.who:
-        said.append(f"It is {waiting_for(run.waiting)}.")
-        said += [f"{run.waiting.way_out}."] if run.waiting.way_out else []
-    if run.waiting and run.waiting.meanwhile:
-        said.append(sentence(run.waiting.meanwhile))
-    said += [f"Watch out: {text}." for text in stored_exposures.grave(stored_exposures.in_journal(events))]
-    return said + ([f"Its last event was {ago(run.last)}."] if run.last else [])
-
-
-def scored_version(version: int) -> str:
-    """The version to which scores belong, in words."""
-    return f"version {version}" if version else "version 0, before the training"
-
-
-def waiting_for(waiting: WaitingEvent) -> str:
-    """For whom a run waits, e.g. `paused: waiting for north (no answer)`."""
-    who = ", ".join(waiting.who) + (f" and {waiting.more} more" if waiting.more else "")
-    return f"{'paused: ' if waiting.paused else ''}waiting for {who}{waiting.limit}{waiting.because}"
-
-
-def gravest(report: Report) -> list[str]:
-    """Refusals, and what the sums of a stored run have revealed.
-
-    A private run without sites sees all images, so any of its warnings may say that its epsilon does not hold.
-    """
-    warnings = report.warnings if report.privacy and not report.levels else stored_exposures.grave(report.warnings)
-    return [*absences.refusals(report.refusals), *warnings]
-
-
-def worries(report: Report) -> list[str]:
-    """What may be wrong: the gravest things, then the scores, then the run, which often explains the rest."""
-    said = {
-        section.key: [s for s in section.sentences if not isinstance(s, Answer | Detail)]
-        for section in _sections.sections(report)
-    }
-    keys = ("early", "review", "missing", "trust", "untested", "private")
-    grave = gravest(report)
-    first = [*grave, *(text for key in keys for text in said.pop(key, []))]
-    first += (warning for warning in report.warnings if warning not in grave)
-    if skipped := sum(report.skipped.values()):
-        first.append(f"left out {counted(skipped, 'file')} that cannot be read as images")
-    return [*first, *(text for texts in said.values() for text in texts)]
-
-
-def ending(report: Report, folder: Path | None) -> str:
-    """How long the run took with its pauses, how it was tested, and where its result is if it is on this machine."""
-    tested = ", cross-validated" if report.cross_validated and report.version else ""
-    where = f"; {folder}/ holds the {'result' if report.status == 'finished' else 'report'}" if folder else ""
-    return f"Ended after {duration(report.seconds)}{tested}{where}."
-
-
 def _zero_shot(accuracy: float | None) -> str:
     return "" if accuracy is None else f" ({percent(accuracy)} without training)"
 
@@ -272,3 +195,28 @@ def _chosen(report: Report) -> Iterator[str]:
         each = listed([f"{name} {percent(accuracy)}" for name, accuracy in best.held_out.items()], MOST_NAMED // 2)
         chosen = advise("Version {} did best on the validation images, and {} uses it", best.version, Flag("best"))
         yield f"These scores are of the last version. {chosen}: {percent(best.mean)}, and held out {each}."
+
+
+def facts(report: Report, later: Attachment | None) -> Iterator[Fact]:
+    """The scores that a page repeats in large type."""
+    own = report.headline
+    scores = owner_scores(report)
+    lacking = not_counting(report.left_out)
+    if later:
+        yield _fact(f"{later.evaluation.headline.name} on {later.images!r}", later.evaluation.headline)
+    if own.score:
+        yield _fact(own.name + (" in the run's own test" if later else "") + lacking, own)
+    if own.score and own.zero_shot is not None and not (own.is_noisy or later):
+        yield Fact("without training", percent(own.zero_shot), "on the same images")
+    if own.score and scores.mean is not None and len(scores.final) > 1:
+        yield Fact(f"mean over the owners{lacking}", percent(scores.mean), f"the weakest has {percent(scores.worst)}")
+    if spent := report.privacy:
+        below = f"of {spent.budget:g}, delta {spent.delta:g}, per {unit_word(spent.unit)}"
+        yield Fact("epsilon spent", f"{spent.rounded:g}", below)
+
+
+def _fact(name: str, headline: Headline) -> Fact:
+    assert headline.score
+    about = "about " if headline.is_noisy else ""
+    value = f"about {100 * headline.score.value:.0f} %" if headline.is_noisy else percent(headline.value)
+    return Fact(name, value, f"95 % interval {bounds(headline.score)}, on {about}{headline.images:,} images")
