@@ -10,7 +10,7 @@ watch: [README.md, CONTRIBUTING.md, CHANGELOG.md]
 nav:
   - Home: index.md
   - Get started: [install.md, first-steps.md, python.md, compose.md, tutorial.md]
-  - Train: [data.md, label.md, accuracy.md, methods.md, compare.md, lora.md, captions.md, add-data.md]
+  - Train: [data.md, label.md, accuracy.md, backbones.md, methods.md, compare.md, lora.md, captions.md, add-data.md]
   - Use the model: [reports.md, evaluate.md, predict.md, export.md]
   - Operate: [deploy.md, kubernetes.md, sites.md, encode-ahead.md, rounds.md, operations.md, maintenance.md, upgrade.md]
   - Protect the data: [privacy.md, masked-rounds.md, repository/SECURITY.md]

@@ -174,8 +174,8 @@ EXAMPLES = {
         "selector", "oort",
     ),
     "backbone": (
-        "The backbone is the frozen CLIP that turns images into features. [Backbones](../accuracy.md#backbones) helps "
-        "you choose one. This experiment takes a published model of open_clip:",
+        "The backbone is the frozen model that turns images into features. [Backbones](../accuracy.md#backbones) helps "
+        "you choose one, or [write your own](../backbones.md#a-plugin). This experiment takes a model of open_clip:",
         "model", "{backbone: {name: open_clip, params: {model: ViT-B-32, pretrained: laion2b_s34b_b79k}}}",
     ),
     "dataset": (

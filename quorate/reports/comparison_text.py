@@ -86,15 +86,19 @@ def score_rows(result: Comparison, test: Test) -> Rows:
 def owner_rows(result: Comparison, measure: str) -> Rows:
     """A row for each group, and for each difference between groups."""
     has_held_out = any(run.held_out not in (None, run.central_test and run.central_test.value) for run in result.runs)
-    figures = [figure for figure in TITLES if figure != "held_out" or has_held_out]
+    has_zero_shot = any(run.zero_shot is not None for run in result.runs)
+    is_shown = {"held_out": has_held_out, "gain": has_zero_shot}
+    figures = [figure for figure in TITLES if is_shown.get(figure, True)]
     names = result.names
     rows = [(_marked(result, g), _zero_shot(result, g), *_cells(g.estimates, figures)) for g in result.groups]
     paired = (found for found in result.differences if not found.estimates.keys().isdisjoint(figures))
     rows += [(f"{names[d.group]} - {names[d.minus]}", "–", *_cells(d.estimates, figures, "+")) for d in paired]
-    title = f"{measure} by owner in %; gain: of the mean over zero-shot"
+    title = f"{measure} by owner in %" + ("; gain: of the mean over zero-shot" if has_zero_shot else "")
     if any(found.seeds >= FEWEST for group in result.groups for found in group.estimates.values()):
         title += "; ± half of the 95 % interval over seeds"
-    return Rows(title, ("method", "zero-shot", *(TITLES[figure] for figure in figures)), rows)
+    return Rows(title, ("method", "zero-shot", *(TITLES[figure] for figure in figures)), rows).without_blank(
+        "zero-shot"
+    )
 
 
 def run_rows(result: Comparison) -> Rows:

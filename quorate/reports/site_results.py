@@ -9,6 +9,7 @@ from quorate.infra.terminal.formatting import ago, counted, percent, print_lines
 from quorate.orchestrator.outcome import reviews
 from quorate.orchestrator.storage.kept_versions import early_model, evaluations_up_to, journal
 from quorate.reports import retrieval
+from quorate.reports.document import Rows
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.evaluations import Evaluations
@@ -145,7 +146,8 @@ def _print_table(rows: Sequence[dict[str, Any]], measure: str, console: Console)
     if any(row["balanced"] for row in rows):
         title += f" (balanced for {', '.join(dict.fromkeys(row['run'] for row in rows if row['balanced']))})"
     print_lines(console, title, wrap=True)
-    console.print(table(head, cells, left=2))
+    shown = Rows(title, head, cells).without_blank("zero-shot")
+    console.print(table(shown.head, shown.rows, left=2))
     for run, early in {row["run"]: EarlyModel(**row["early"]) for row in rows if "early" in row}.items():
         print_lines(console, f"{run}: {early}", wrap=True)
     for run, review in {row["run"]: Review(**row["review"]) for row in rows if "review" in row}.items():

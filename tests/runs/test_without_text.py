@@ -7,6 +7,7 @@ import shutil
 import sys
 from pathlib import Path
 
+import numpy as np
 import pytest
 import torch
 import yaml
@@ -27,7 +28,8 @@ from tests.support.site_federation import command
 from tests.support.toys import COLOURS, paint
 
 ZERO_SHOT = re.compile(r".{0,60}(?:zero.shot|without training).{0,60}", re.IGNORECASE)
-NEED_TEXT = {"cca", "fedclip", "perada", "promptfl", "tripleplay", "zero_shot", "zoopfl"}
+NEED_TEXT = {"cca", "fedclip", "promptfl", "zero_shot", "zoopfl"}
+WITH_ANY_ADAPTER = {"feddf", "fedmd", "perada", "tripleplay"}
 
 
 class MeanColour(Plugin, Backbone):
@@ -37,11 +39,11 @@ class MeanColour(Plugin, Backbone):
         pass
 
     fingerprint = "c" * 64
-    dim = 3
+    dim = 12
     scale = 100.0
 
     def preprocess(self, image):
-        return torch.tensor(image.resize((1, 1), Image.Resampling.BOX).getpixel((0, 0))).view(3, 1, 1) / 255
+        return torch.tensor(np.array(image.resize((2, 2), Image.Resampling.BOX))).permute(2, 0, 1) / 128 - 1
 
     def encode_images(self, batch):
         return batch.flatten(1)
@@ -76,8 +78,9 @@ def experiment(method="logistic", weights="resnet", **changes):
 
 def said(*words):
     done = command(*words)
-    assert done.exit_code == 0, done.output
-    return done.output
+    if done.exit_code:
+        raise AssertionError(done.output) from done.exception
+    return done.stdout if "--json" in words else done.output
 
 
 def values_of_zero_shot(found, is_below=False):
@@ -114,7 +117,7 @@ def test_the_commands_work_from_init_to_an_export_and_none_shows_zero_shot():
 @pytest.mark.slow
 @pytest.mark.parametrize("save", [save_of_timm, save_of_transformers])
 def test_an_export_predicts_like_the_run_without_its_weights(save, monkeypatch):
-    name, image = save.__name__, Path("images", SITES[0], "red/000.png")
+    name, image = save.__name__, Path("images", SITES[0], "amber/000.png")
     save(Path(name))
     asked = experiment("ridge", name)
     asked["model"]["backbone"]["params"]["size"] = 48
@@ -126,7 +129,7 @@ def test_an_export_predicts_like_the_run_without_its_weights(save, monkeypatch):
     monkeypatch.setattr(sys, "argv", ["load.py", str(image)])
     monkeypatch.setattr(sys, "meta_path", sys.meta_path[:])
     program = runpy.run_path(f"{name}-export/load.py")
-    assert program["classes"][torch.tensor(program["classify"](image)).argmax()] == "red"
+    assert program["classes"][torch.tensor(program["classify"](image)).argmax()] == "amber"
 
 
 @pytest.mark.slow
@@ -136,7 +139,7 @@ def test_sites_with_noise_send_counts_without_zero_shot(tmp_path):
     settings = {site: {"policy": policy, "classes": tuple(COLOURS)} for site in SITES}
     changes = {"sites": SITES, "privacy": {"epsilon": 8}, "rounds": {"versions": 4}}
     asked = read({"model": experiment()["model"], "method": "logistic"} | changes, "noisy", {})
-    outcome = Federation(tmp_path, Path("images").absolute(), settings=settings).run(asked, "noisy")
+    outcome = Federation(tmp_path, Path("images").absolute(), settings=settings).run(asked, name="noisy")
     run_folder.save(outcome, asked)
     scores = outcome.report.noisy_scores
     assert scores.sites == tuple(sorted(SITES)) and scores.zero_shot is None
@@ -153,7 +156,7 @@ def test_noisy_scores_without_zero_shot_must_beat_guessing(outcomes, has_learned
 @pytest.mark.parametrize(
     "changes",
     [
-        *({"method": name} for name in sorted(NEED_TEXT - {"perada"})),
+        *({"method": name} for name in sorted(NEED_TEXT | WITH_ANY_ADAPTER)),
         {"method": {"name": "fedavg", "params": {"adapter": "residual"}}},
         {"method": "fedavg", "objective": "captions"},
     ],
@@ -171,21 +174,22 @@ def test_a_method_from_outside_that_needs_text_is_refused_too():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("method", sorted(set(names("quorate.learning.methods")) - NEED_TEXT - {"lora"}))
-def test_every_other_method_learns(method):
-    changes = {"rounds": {"versions": 4}, "evaluate": {"every": 0}}
-    if method in ("feddf", "fedmd"):
+@pytest.mark.parametrize("name", sorted(set(names("quorate.learning.methods")) - NEED_TEXT - {"lora"}))
+def test_every_other_method_learns(name):
+    changes = {"model": "own:MeanColour", "rounds": {"versions": 6}, "evaluate": {"every": 0, "alone": False}}
+    method = {"name": name, "params": {"adapter": "linear"} if name in WITH_ANY_ADAPTER else {}}
+    if name in ("feddf", "fedmd", "perada"):
         changes["public"] = {
             "name": "folder",
-            "params": {"root": str(paint(Path(method), domains=("a",) * 1, per_class=3))},
+            "params": {"root": str(paint(Path(name), domains=("a", "b", "c", "d")) / "d")},
         }
-    if method == "clipped_logistic":
+    if name == "clipped_logistic":
         changes["privacy"] = {"epsilon": 1000}
-    assert quorate.run(experiment(method, **changes), name=method, verbose=False).accuracy > 0.7
+    assert quorate.run(experiment(method, **changes), name=name, verbose=False).accuracy > 0.7
 
 
 @pytest.mark.slow
 def test_a_plugin_without_texts_can_be_named_as_the_backbone():
-    result = quorate.train("images", backbone="own:MeanColour", name="plugin", verbose=False)
+    result = quorate.run(quorate.init("images", backbone="own:MeanColour"), name="plugin", verbose=False)
     assert result.accuracy > 0.9
     assert result.zero_shot is None

@@ -7,7 +7,7 @@ import timm
 import torch
 from safetensors.torch import save_file
 
-RESNET = {"layers": [1, 1, 1, 1], "channels": [8, 8, 16, 24]}
+RESNET = {"layers": [1, 1, 1, 1], "channels": [8, 8, 16, 24], "output_stride": 8}
 MEAN, STD = [0.4, 0.5, 0.6], [0.2, 0.3, 0.4]
 
 

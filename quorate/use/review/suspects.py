@@ -19,10 +19,11 @@ from quorate.infra.formats.yaml_files import Document
 from quorate.infra.plugins import load
 from quorate.infra.terminal.formatting import listed
 from quorate.learning.linear.left_out_scores import left_out_scores
+from quorate.models._image_model_names import image_model_params
 from quorate.orchestrator.experiment.fitting_backbone import fitting_backbone
 from quorate.schemas._suspect import Suspect
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.schemas.experiment import Model
+from quorate.schemas.experiment import IMAGE_MODEL, Model
 from quorate.schemas.objective import FEWEST_CLASSES, PRESENT, UNKNOWN
 from quorate.schemas.validation_errors import parse
 from quorate.use.labelled.source import Labelled
@@ -56,11 +57,13 @@ def model_for(labelled: Labelled, backbone: str | None = None) -> Model:
     everybody = Owner("all", images, all_for_testing(len(images)))
     name = backbone or fitting_backbone(Owners({"all": everybody}, {}, images.classes))[0]
     chosen = {"name": name, "params": yaml.safe_load(PARAMS) if name == PHOTOS else {}}
+    if backbone and (params := image_model_params(backbone)):
+        chosen = {"name": IMAGE_MODEL, "params": params}
     document = Document({"backbone": chosen, "inner_blocks": name == PHOTOS})
     model = parse(Model, document.values, document.place, document.written)
     if labelled.site and not backbone and (refused := next(of_backbone(labelled.site.policy, model.backbone), None)):
         raise ConfigError(refused.message, hint=f"{refused.hint}; name one with --backbone")
-    if ":" in name:  # a plugin from outside may not take a fit
+    if ":" in model.backbone.name:  # a plugin from outside may not take a fit
         return model
     return Model(
         fit=choose_fit(images.paths, model.backbone)[0], backbone=model.backbone, inner_blocks=model.inner_blocks
