@@ -32,6 +32,7 @@ def export(run: str, to: Path, *, onnx: bool, single_output: bool = False, **cho
     """
     print_starting(None)
     with loading_torch():
+        from quorate.models._model_files import read_json  # noqa: PLC0415
         from quorate.orchestrator.monitoring._encoding_status import status_line  # noqa: PLC0415
         from quorate.use.export import bundle  # noqa: PLC0415
 
@@ -39,7 +40,8 @@ def export(run: str, to: Path, *, onnx: bool, single_output: bool = False, **cho
     with result_folder(wanted := Wanted(run, **choice)) as found, status_line("writing and checking the export"):
         notes = bundle.export_file(found.file, wanted, to, onnx=onnx, single_output=single_output)
     holds = f"{to}/ holds {', '.join(sorted(p.name for p in to.iterdir()))}"
-    has_text_config = is_dir(to / "backbone" / "text_tower")
-    libraries = "torch, open_clip and transformers" if has_text_config else "torch and open_clip"
+    backbone = to / "backbone"
+    needs_transformers = is_dir(backbone / "text_tower") or "model_type" in read_json(backbone / "config.json")
+    libraries = "torch, open_clip and transformers" if needs_transformers else "torch and open_clip"
     use = f"`python {to / 'load.py'} IMAGE_OR_FOLDER...` needs only {libraries}"
     print_lines(stdout(), "\n".join([holds, *notes.splitlines(), use]), wrap=True)

@@ -59,7 +59,11 @@ identical files, and among up to 3,000 images or 200 MB also pictures that were 
 @click.option("--fields", is_flag=True, help="List the fields that --role can name.")
 @READING
 @click.option("--method", metavar="NAME", help="For example fedclip; `quorate list method` shows all.")
-@click.option("--backbone", metavar="NAME", help="OWNER/NAME on the hub, open_clip's MODEL:TAG, or small for icons.")
+@click.option(
+    "--backbone",
+    metavar="NAME",
+    help="OWNER/NAME on the hub, open_clip's MODEL:TAG, FOLDER, timm's MODEL:FILE, or small for icons.",
+)
 @click.option("--epsilon", type=float, help="Write a run with differential privacy per patient or image, such as 3.")
 @click.option("--public", type=FILE, metavar="FOLDER", help="Unlabelled images of no owner, for methods that distil.")
 @click.option("--test", type=FILE, metavar="IMAGES", help="One central test set for all owners: a folder or a table.")

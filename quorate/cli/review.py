@@ -1,5 +1,6 @@
 """`quorate review`: writes a page on which the likeliest wrong labels are corrected, and trains with the result."""
 
+import json
 import os
 from collections.abc import Iterator
 from dataclasses import replace
@@ -261,7 +262,11 @@ def _train(labelled: "Labelled", file: Path, backbone: str | None, overrides: tu
         _say("next: restart the site's worker; each run that begins afterwards uses the corrections")
         return
     if backbone and not labelled.experiment:  # an earlier round may have written another one
-        overrides = (f"model.backbone.name={backbone}", *overrides)
+        from quorate.models._image_model_names import image_model_params  # noqa: PLC0415
+
+        params = image_model_params(backbone)
+        chosen = "=" + json.dumps({"name": "image_model", "params": params}) if params else f".name={backbone}"
+        overrides = (f"model.backbone{chosen}", *overrides)
     click.get_current_context().invoke(run, experiment=file, overrides=overrides)
 
 

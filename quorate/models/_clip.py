@@ -26,11 +26,11 @@ from quorate.models._model_files import one_line
 from quorate.models._module_copies import replaced
 from quorate.models._reproducible import BATCH, Room, batch_size, deterministic, encode
 from quorate.models._tower_shape import NOT_INSPECTED, needs_inspection
-from quorate.models._weights import inspect
+from quorate.models._weights import as_unavailable, inspect
 from quorate.models._weights_hash import weights_hash
 from quorate.pixels.image_transform import ImageTransform
 from quorate.schemas.base import canonical
-from quorate.schemas.errors import ConfigError, WeightsUnavailable
+from quorate.schemas.errors import ConfigError
 
 log = structlog.get_logger()
 
@@ -64,13 +64,9 @@ class Clip(Backbone):
     @activity.meanwhile("loading the backbone")
     def checkpoint(self) -> Checkpoint:
         """The result of `find`, with a readable file. Builds no model."""
-        try:
+        with as_unavailable():
             found = self.find()
             inspect(found.weights)
-        except ConfigError as e:
-            if type(e) is not ConfigError:  # callers tell its kinds apart
-                raise
-            raise WeightsUnavailable(e.message, hint=e.hint) from e
         return found
 
     def check_weights(self) -> None:

@@ -43,6 +43,11 @@ def is_of_timm(config: Mapping[str, Any]) -> bool:
     return "architecture" in config
 
 
+def own_side(config: Mapping[str, Any]) -> Any:
+    """The side of the images that a model of timm is built for."""
+    return config.get("model_args", {}).get("img_size", config["pretrained_cfg"]["input_size"][-1])
+
+
 def build(config: Mapping[str, Any], tensors: dict[str, torch.Tensor], side: int) -> Tower:
     """The frozen model in float32, for images with this side. Raises ValueError and the libraries' errors."""
     with torch.random.fork_rng(devices=[]):  # the random first weights must not use up the caller's numbers
@@ -73,7 +78,7 @@ def _of_timm(config: Mapping[str, Any], tensors: dict[str, torch.Tensor], side: 
     heads = tuple(f"{head}." for head in ([classifier] if isinstance(classifier, str) else classifier))
     missing, others = model.load_state_dict(tensors, strict=False)
     _require_fit(missing, [key for key in others if not key.startswith(heads)])
-    if hasattr(model, "set_input_size") and side != config["pretrained_cfg"]["input_size"][-1]:
+    if hasattr(model, "set_input_size") and side != own_side(config):
         model.set_input_size(img_size=(side, side))
     return Tower(model, nn.Module.__call__)
 
@@ -88,6 +93,7 @@ def _of_transformers(config: Mapping[str, Any], tensors: dict[str, torch.Tensor]
     if kind.sub_configs or "backbone" in name:  # such a config may name another model, which would be downloaded
         raise ValueError(f"{name} consists of several models")
     plain = {key: value for key, value in config.items() if not (key.startswith("_") or key in CODE_KEYS)}
+    plain |= {"dtype": None, "torch_dtype": None}  # a lower precision would round the weights
     with _quiet(transformers.logging):
         model, found = transformers.MODEL_MAPPING[kind].from_pretrained(
             None, config=kind.from_dict(plain), state_dict=tensors, output_loading_info=True

@@ -221,9 +221,9 @@ class ImageModel(Backbone):
         if not isinstance(shape := known.setdefault("input_size", [3, 224, 224]), list | tuple) or len(shape) != 3:
             raise ConfigError(f"weights {weights}: its config has a wrong input_size", hint="write [3, 224, 224]")
         changes = {"pretrained_cfg": known, "model_args": config.model_args | self.params.arguments}
-        side = changes["model_args"].get("img_size", shape[-1])
-        taken = _Input.model_validate(known | {"size": side})
-        return _Found(weights, config.model_dump(exclude_none=True) | changes, {}, self._preprocess(taken))
+        changed = config.model_dump(exclude_none=True) | changes
+        taken = _Input.model_validate(known | {"size": _image_towers.own_side(changed)})
+        return _Found(weights, changed, {}, self._preprocess(taken))
 
     def _preprocess(self, taken: _Input) -> dict[str, Any]:
         return with_fit(taken.model_dump() | {"size": self.params.size or taken.size}, self.params.fit)

@@ -13,7 +13,7 @@ from quorate.use.export import bundle, model_card
 from quorate.use.open_model import site_weights
 
 FILES = (
-    ("`load.py`", "loads CLIP, attaches the adapter, prints the most likely classes"),
+    ("`load.py`", "loads the backbone, attaches the adapter, prints the most likely classes"),
     ("`adapter.safetensors`", "the tensors and their metadata, for Quorate's commands"),
     (
         "`config.json`",
@@ -48,7 +48,7 @@ def write(adapted: Adapted, to: Path) -> None:
 
 def _card(facts: AdapterFacts, commands: str) -> Iterator[str]:
     step = facts.adaptations[-1]
-    yield "---\nlibrary_name: open_clip\npipeline_tag: image-classification\ntags: [clip, federated-learning]\n---"
+    yield model_card.front_matter(facts)
     yield f"# {facts.run}, adapted"
     yield (
         f"`quorate adapt` has made this model from one of the run `{facts.run}`. The model card of that run says who "

@@ -21,7 +21,7 @@ from quorate.reports.document import Document, Markdown, Room
 from quorate.reports.exported import Exported
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.events import ContinuedEvent, StartedEvent, first
-from quorate.schemas.experiment import Fit
+from quorate.schemas.experiment import IMAGE_MODEL, Fit
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.short_names import short_names_in, shortened
 from quorate.schemas.migrations import exposures as stored_exposures
@@ -195,10 +195,17 @@ def exported(card: CardData) -> Exported:
     return Exported(card.facts, card.model, card.has_own_temperature, sources, method.sends)
 
 
+def front_matter(facts: AdapterFacts, pipeline: str = "image-classification") -> str:
+    """What the Hugging Face hub reads of a card."""
+    if facts.backbone.name == IMAGE_MODEL:
+        return f"---\npipeline_tag: {pipeline}\ntags: [federated-learning]\n---"
+    return f"---\nlibrary_name: open_clip\npipeline_tag: {pipeline}\ntags: [clip, federated-learning]\n---"
+
+
 def _head(card: CardData) -> Iterator[str]:
     facts = card.facts
     pipeline = "image-classification" if facts.classes else "zero-shot-image-classification"
-    yield f"---\nlibrary_name: open_clip\npipeline_tag: {pipeline}\ntags: [clip, federated-learning]\n---"
+    yield front_matter(facts, pipeline)
     yield f"# {facts.run}: {text(facts.method.name)} on {text(_backbone(card))}"
     yield from _which(card)
     if facts.group:
@@ -262,7 +269,10 @@ def _use(card: CardData, *, has_held_out: bool) -> list[str]:
     output, usage = ("probabilities", "") if card.facts.classes else ("embeddings", TEXTS_USAGE)
     classes = "classes in the order of the probabilities, prompts, " if card.facts.classes else ""
     rows = [
-        ("`load.py`", f"loads CLIP, attaches the adapter, prints the most likely {'classes' if classes else 'texts'}"),
+        (
+            "`load.py`",
+            f"loads the backbone, attaches the adapter, prints the most likely {'classes' if classes else 'texts'}",
+        ),
         ("`adapter.pt2`", PROGRAM[card.is_cached].format(output)),
         ("`adapter.safetensors`", "the tensors and their metadata, for `quorate predict`"),
         ("`config.json`", f"{classes}method, backbone, preprocessing"),
@@ -278,15 +288,17 @@ def _use(card: CardData, *, has_held_out: bool) -> list[str]:
         rows.append(("`visitors/`", VISITORS_FILES))
     if card.onnx_difference is not None:
         rows.append(("`model.onnx`", onnx_content(card.facts, card.onnx_flags, card.onnx_difference)))
+    is_clip = card.facts.backbone.name != IMAGE_MODEL
     if card.tag is None:
         state = "untuned" if card.tuned_files else "frozen"
-        rows.append(("`backbone/`", f"the {state} CLIP, in open_clip's `local-dir:` layout"))
+        content = "CLIP, in open_clip's `local-dir:` layout" if is_clip else "image model, as its library saves it"
+        rows.append(("`backbone/`", f"the {state} {content}"))
     if card.clients:
         rows.append(("`clients/OWNER/`", PERSONAL_FILES.format(len(card.clients))))
-    kind = "a CLIP with a tuned image tower" if card.tuned_files else "an adapter for a frozen CLIP"
+    kind = "a CLIP with a tuned image tower" if card.tuned_files else "an adapter for a frozen backbone"
     names = [
         f"Classes: {', '.join(map(text, card.facts.classes))}.",
-        f"Prompts: {', '.join(map(code, card.facts.prompts))}.",
+        *([f"Prompts: {', '.join(map(code, card.facts.prompts))}."] if is_clip else []),
     ]
     return [
         "## Use",
