@@ -15,7 +15,7 @@ from pathlib import Path
 import click
 
 from benchmarks.machine import ROOT
-from quorate.infra.local.child_process import start, wait_for
+from benchmarks.peers.processes import wait_for
 from quorate.infra.local.free_ports import free_port
 
 QUORATE = (sys.executable, "-m", "quorate")
@@ -55,28 +55,34 @@ class Set:
 
     def execute(self, *command: str) -> Measured:
         """Run a program to its end, and note its peak memory. Raises ClickException."""
-        with (self.folder / "log").open("wb") as log:
-            began = time.perf_counter()
-            process = subprocess.Popen(
-                command, cwd=self.folder, env=os.environ | self.environment, stdout=log, stderr=log
-            )
-            _, status, used = os.wait4(process.pid, 0)
-            seconds = time.perf_counter() - began
+        began = time.perf_counter()
+        process = self._start(*command)
+        _, status, used = os.wait4(process.pid, 0)
+        seconds = time.perf_counter() - began
         process.returncode = os.waitstatus_to_exitcode(status)
         if process.returncode:
-            raise click.ClickException(f"{' '.join(command)} failed; see {self.folder / 'log'}")
+            raise self._failure(command)
         return Measured(seconds, f"{used.ru_maxrss * 1024 / 1e9:.1f} GB")
 
     @contextmanager
     def server(self, *command: str) -> Iterator[int]:
         """The port of a server, which gets it as its last argument."""
         port = free_port()
-        child = start("server", [*command, str(port)], self.folder, env=self.environment, cwd=self.folder)
-        try:
-            wait_for(lambda: _listens(port), child, STARTS_WITHIN_S)
-            yield port
-        finally:
-            child.stop()
+        with self._start(*command, str(port)) as process:
+            try:
+                wait_for(lambda: process.poll() is not None or _listens(port), "the server listens", STARTS_WITHIN_S)
+                if process.returncode is not None:
+                    raise self._failure(command)
+                yield port
+            finally:
+                process.terminate()
+
+    def _start(self, *command: str) -> subprocess.Popen[bytes]:
+        with (self.folder / "log").open("wb") as log:
+            return subprocess.Popen(command, cwd=self.folder, env=os.environ | self.environment, stdout=log, stderr=log)
+
+    def _failure(self, command: tuple[str, ...]) -> click.ClickException:
+        return click.ClickException(f"{' '.join(command)} failed; see {self.folder / 'log'}")
 
 
 def _listens(port: int) -> bool:

@@ -71,7 +71,7 @@ def distance(one, other):
     return float((one(x).softmax(dim=1) - other(x).softmax(dim=1)).abs().max())
 
 
-@pytest.mark.parametrize("classes", [2, 10, 300])
+@pytest.mark.parametrize("classes", [2, 10, 300, 1000])
 @pytest.mark.parametrize("size", [0.1, 30.0, 1000.0])
 def test_the_proximal_step_ends_where_the_gradient_is_zero(classes, size):
     logits = torch.randn(50, classes, generator=generator(0)) * torch.logspace(-1, 2, 50)[:, None]

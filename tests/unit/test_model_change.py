@@ -29,3 +29,14 @@ def test_a_temperature_or_a_shift_of_all_classes_is_no_change(drawn):
 def test_the_first_version_has_changed_fully(drawn):
     rows, heads, _ = drawn
     assert turned([0 * heads], [heads], [rows.T @ rows]).tolist() == [1, 1]
+
+
+@pytest.mark.parametrize("changed", [1, 1000])
+def test_with_many_classes_it_is_close_even_if_one_has_all_the_change(changed):
+    generator = torch.Generator().manual_seed(0)
+    before, step = torch.randn(2, 1000, 2, 20, generator=generator)
+    step[changed:] = 0
+    after = before + step * 0.05 * before.norm() / step.norm()
+    old, new = ((heads - heads.mean(dim=0)).transpose(0, 1).flatten(1).double() for heads in (before, after))
+    expected = torch.cosine_similarity(old, new).acos().sin()
+    torch.testing.assert_close(turned([before], [after + 7], [torch.eye(20).double()]), expected, rtol=0.06, atol=0)

@@ -19,7 +19,7 @@ from torch import nn
 from torch.nn import functional
 
 from quorate.compute.lasting_threads import side_by_side
-from quorate.compute.tensors import Tensors, below
+from quorate.compute.tensors import Tensors, below, generator
 from quorate.data.encoding._statistics import UnitParts, image_features
 from quorate.learning.method import _FAMILIAR
 from quorate.learning.setting import Setting
@@ -34,6 +34,9 @@ grows with the root of the width and shrinks with the number of images. So does 
 
 DIRECTION_FACTOR, LEAST_DIRECTION_STEP = 4 / 3, 2.5
 """One image moves the directions further than the mean, so their step is larger."""
+
+SEARCHED, SEARCH_STEPS = 8, 14
+"""The main directions are searched with so many vectors at a time, in so many steps."""
 
 UNFAMILIAR_FROM = "unfamiliar_from"
 """The tensor beside an owner's own outline that has the least distance of an unfamiliar image."""
@@ -77,12 +80,27 @@ def _outline_of_part(
     direction_step = max(DIRECTION_FACTOR * deviations, LEAST_DIRECTION_STEP) / width**0.5
     mean = _rounded(exact, step * _coarse(covariance.trace()).sqrt())
     count = min(MOST_DIRECTIONS, max(1, images // IMAGES_PER_DIRECTION), width - 1)
-    main = _rounded(torch.linalg.eigh(covariance).eigenvectors[:, width - count :].flip(1), direction_step)
+    main = _rounded(main_directions(covariance, count), direction_step)
     main = main[:, main.any(dim=0)]
     directions = torch.linalg.qr(main).Q.T
     around = covariance + torch.outer(exact - mean, exact - mean)
     spread = _coarse(around.trace() - (directions @ around * directions).sum())
     return mean, functional.pad(directions, (0, 0, 0, MOST_DIRECTIONS - len(directions))), spread[None]
+
+
+def main_directions(covariance: torch.Tensor, count: int) -> torch.Tensor:
+    """Return the first eigenvectors (D, count) of a matrix in float64, from a block Krylov space.
+
+    A version waits for them, and all eigenvectors would take three times as long.
+    """
+    block = torch.randn(len(covariance), SEARCHED, generator=generator(0, "outline")).to(covariance)
+    blocks = []
+    for _ in range(SEARCH_STEPS):
+        block = torch.linalg.qr(covariance @ block).Q
+        blocks.append(block)
+    basis = torch.linalg.qr(torch.cat(blocks, dim=1)).Q
+    found: torch.Tensor = basis @ torch.linalg.eigh(basis.T @ covariance @ basis).eigenvectors.flip(1)[:, :count]
+    return found
 
 
 def _rounded(x: torch.Tensor, step: torch.Tensor | float) -> torch.Tensor:

@@ -22,7 +22,7 @@ import torch
 from torch.nn import functional
 
 from quorate.compute.lasting_threads import side_by_side
-from quorate.compute.tensors import Tensors
+from quorate.compute.tensors import Tensors, generator
 from quorate.data.encoding.half_features import CHUNK, dense, parts_of
 from quorate.data.encoding.lazy_images import select
 from quorate.learning.linear import losses
@@ -53,6 +53,9 @@ COLUMNS = 128
 
 BLOCK = 2**17
 """Logits that take their proximal step at a time on the CPU. Beyond its cache, the step takes three times as long."""
+
+MIXTURES = 64
+"""With more than twice so many classes, `turned` judges so many random mixtures. That is off by a few percent."""
 
 
 Parts = Sequence[torch.Tensor]
@@ -267,8 +270,14 @@ def turned(before: Parts, after: Parts, grams: Parts, *, are_labels: bool = Fals
     are_labels: the logits are those of several labels. Each label's mean over the images is then taken out instead.
     It is large for a rare label, and would hide how the order of the images changes.
     """
+    classes = len(before[0])
+    mixtures = torch.randn(MIXTURES, classes, generator=generator(0, "mixtures")).sign()
+    if not are_labels:
+        mixtures -= mixtures.mean(dim=1, keepdim=True)
 
     def of_part(old: torch.Tensor, new: torch.Tensor, gram: torch.Tensor) -> torch.Tensor:
+        if classes > 2 * MIXTURES:
+            old, new = (torch.tensordot(mixtures.to(head.dtype), head, dims=1) for head in (old, new))
         heads = torch.stack([old, new]).double()
         if are_labels:
             heads[..., -1] -= heads @ gram[-1] / gram[-1, -1]
