@@ -6,11 +6,13 @@ from importlib import import_module
 from importlib.metadata import version
 from pathlib import Path
 
+import torch
 from click.testing import CliRunner
 from huggingface_hub import constants
 from packaging.version import Version
 
 from quorate.cli.app import quorate
+from quorate.models._onnx_layers import attention, mlp
 from requirements.compile_lowest import lower_bounds
 from tests.support.toys import paint
 
@@ -42,6 +44,12 @@ def test_every_command_loads():
         typed(name, "--help")
     for module in ("flower.app", "quorate.infra.queues.celery_bus", "quorate.infra.object_store.s3_blobs"):
         import_module(module)
+
+
+def test_onnx_runtime_computes_the_layers_of_int8():
+    tokens, same = torch.ones(1, 3, 32), (torch.eye(32), None)
+    attended = attention((torch.eye(32).repeat(3, 1), None), same, heads=2, scale=1.0)(tokens)
+    torch.testing.assert_close(mlp(same, same, "tanh")(attended), torch.nn.functional.gelu(tokens), atol=0.05, rtol=0)
 
 
 def test_the_commands_lead_from_images_to_an_export(tmp_path, monkeypatch):

@@ -46,8 +46,10 @@ def test_the_cache_has_the_features_that_are_computed_now(int8: OpenClip, expect
     files = sorted(Path("images").rglob("*.jpg"))
     then, now = (Features(int8, Path(cache)).images(files) for cache in ("cache", "empty"))
     assert (int8.fingerprint, then.encodes, now.encodes) == (expected["fingerprint"], 0, 40)
-    same = sum(map(torch.equal, then.features, now.features, strict=True))
-    assert same >= 30  # on another processor, a number at the edge of a step may round the other way
+    exact = Features(OpenClip(int8.params.model_copy(update={"precision": "fp32"})), Path("empty")).images(files)
+    spread = (exact.features - exact.features.mean(dim=0)).norm()
+    assert (then.features - now.features).norm() < 0.03 * spread  # other kernels round other numbers
+    assert (now.features - exact.features).norm() < 1.1 * (then.features - exact.features).norm()
 
 
 @pytest.mark.usefixtures("int8")

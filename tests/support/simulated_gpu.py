@@ -178,7 +178,7 @@ def _storage(t: torch.Tensor) -> Any:
     with torch._C.DisableTorchFunction():
         while torch._C._functorch.is_batchedtensor(t):
             t = torch._C._functorch.get_unwrapped(t)
-        return t if t.is_mkldnn else t.untyped_storage()  # packed weights of the CPU have no storage
+        return t.untyped_storage()
 
 
 def _is_there(t: torch.Tensor) -> bool:

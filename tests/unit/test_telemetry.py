@@ -34,6 +34,25 @@ def test_it_is_off_before_the_first_module_of_a_package_is_loaded(package):
     assert variables_after(f"import {package}") == EXPECTED
 
 
+INT8 = """
+import os, sys
+
+def at_import(event, arguments):
+    if event == "import" and arguments[0] == "onnxruntime":
+        sys.exit(f"off: {os.environ.get('ORT_DISABLE_TELEMETRY')}")
+
+sys.addaudithook(at_import)
+import quorate.models._onnx_layers
+"""
+
+
+@pytest.mark.slow
+def test_it_is_off_when_int8_loads_onnx_runtime():
+    env = {name: value for name, value in os.environ.items() if name not in telemetry.OFF}
+    done = subprocess.run([sys.executable, "-c", INT8], env=env, capture_output=True, text=True, check=False)
+    assert done.stderr.splitlines()[-1] == "off: 1"
+
+
 def test_a_users_choice_and_other_programs_of_the_environment_are_left_alone():
     found = variables_after("import quorate.workers", ORT_DISABLE_TELEMETRY="0", HF_HUB_DISABLE_TELEMETRY="")
     assert found == EXPECTED | {"ORT_DISABLE_TELEMETRY": "0"}
