@@ -44,10 +44,11 @@ class Timed:
     """A backbone that adds up the seconds of its encoding of images."""
 
     def __init__(self, inner: Backbone) -> None:
-        self.inner = inner = with_defaults(inner, Backbone)
+        self.inner: Backbone = with_defaults(inner, Backbone)
         self.busy_s = 0.0
         self.fingerprint, self.dim, self.scale = inner.fingerprint, inner.dim, inner.scale  # builds the model
-        self.transform, self.image_batch = inner.transform, inner.image_batch
+        self.transform = self.inner.transform
+        self.image_batch = self.inner.image_batch
 
     @property
     def takes_bytes(self) -> bool:

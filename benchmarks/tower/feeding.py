@@ -10,12 +10,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
-from typing import Any
+from typing import Any, cast
 from unittest.mock import patch
 
 import click
 import torch
-from PIL import Image
 
 from benchmarks.encode import photos
 from benchmarks.markdown import table
@@ -27,7 +26,7 @@ from quorate.models._base import Backbone
 TOWERS = {"takes bytes, as open_clip's": True, "takes floats, as a plugin's": False}
 
 
-class FreeTower(Backbone):
+class FreeTower:
     """Has the input of SigLIP and the batch of a card, and computes nothing."""
 
     fingerprint = "ab" * 32
@@ -40,14 +39,8 @@ class FreeTower(Backbone):
     def __init__(self, *, takes_bytes: bool) -> None:
         self.takes_bytes = takes_bytes
 
-    def preprocess(self, image: Image.Image) -> torch.Tensor:
-        raise NotImplementedError
-
     def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
         return torch.ones(len(batch), self.dim)
-
-    def encode_texts(self, texts: Sequence[str]) -> torch.Tensor:
-        raise NotImplementedError
 
 
 class TimedFeatures(features.Features):
@@ -72,9 +65,9 @@ class Cost:
     wall_s: float
 
 
-def measure(tower: Backbone, files: Sequence[Path], cache: Path) -> Cost:
+def measure(tower: FreeTower, files: Sequence[Path], cache: Path) -> Cost:
     """Encode files that are not in the cache."""
-    timed = TimedFeatures(tower, cache)
+    timed = TimedFeatures(cast(Backbone, tower), cache)
     began, used = time.perf_counter(), time.process_time()
     if timed.images(files, half=True).encodes != len(files):
         raise RuntimeError("not all images were encoded")
