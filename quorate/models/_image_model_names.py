@@ -11,7 +11,7 @@ from typing import Any
 from quorate.infra import settings
 from quorate.models import _local_copies
 from quorate.models._model_files import CONFIG, cached_folder, is_image_model, read_json
-from quorate.models._recommended import SIGLIP, pinned
+from quorate.models._recommended import pinned
 from quorate.schemas.experiment import HUB_NAME
 
 ANSWER_S = 5.0
@@ -32,9 +32,12 @@ def image_model_params(name: str) -> dict[str, str] | None:
 
 
 def lacks_text(repo: str) -> bool:
-    """Whether `NAME` or `NAME@REVISION` is such a model. Asks the hub only about one that this machine lacks."""
+    """Whether `NAME` or `NAME@REVISION` is such a model. Asks the hub only about one that this machine lacks.
+
+    A model with CLIP or SigLIP in its name is taken at its word, so that runs on these need no internet here.
+    """
     name, _, revision = repo.partition("@")
-    if name == SIGLIP:
+    if re.search("clip|siglip", name, re.IGNORECASE):
         return False
     copy = _local_copies.find(settings.read().weights, repo)
     folder = copy.folder if copy else cached_folder(name, revision or None)

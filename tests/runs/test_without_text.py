@@ -19,11 +19,14 @@ from quorate.infra.plugins import names
 from quorate.learning.methods.fedclip import FedClip
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.plugin import Backbone, Frozen, Plugin
 from quorate.schemas.errors import ConfigError, QuorateError
 from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores
+from quorate.use.open_model import open_model
 from tests.support.hospitals import SITES, Federation
 from tests.support.image_models import save_of_timm, save_of_transformers
+from tests.support.serving import served
 from tests.support.site_federation import command
 from tests.support.toys import COLOURS, paint
 
@@ -110,8 +113,19 @@ def test_the_commands_work_from_init_to_an_export_and_none_shows_zero_shot():
     assert_no_zero_shot("first", *texts)
     report = json.loads(Path("runs/first/report.json").read_text())
     assert report["accuracy"]["mean"] > 0.8 and report["benefit"]["mean"]["alone"] > 0.6
+    with open_model(Wanted("first")) as opened, served(opened.classifier) as client:
+        answer = client.post("/predict", content=Path("images", SITES[0], "blue/000.png").read_bytes())
+    assert answer.json()["top"][0]["class"] == "blue"
     refused = command("search", "first", "images", "--text", "a red one")
     assert refused.exit_code == 2 and "no text tower" in " ".join(refused.output.split())
+
+
+@pytest.mark.slow
+def test_labelling_goes_on_with_a_model_of_the_first_answers():
+    archive = paint(Path("archive"), domains=("flat",), per_class=8)
+    first = quorate.label(archive, list(COLOURS), count=12, backbone="resnet")
+    second = quorate.label(archive, answers={path: path.parent.name for path in first}, count=6)
+    assert len(second) == 6 and set(first).isdisjoint(second)
 
 
 @pytest.mark.slow

@@ -10,6 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 from huggingface_hub import constants, file_download
 
+from quorate.models._image_model_names import image_model_params
 from quorate.models._transformers import download
 from quorate.models.open_clip import OpenClip
 from quorate.schemas.errors import ConfigError
@@ -131,6 +132,16 @@ def test_a_model_without_a_text_tower_is_refused_before_its_weights_are_download
     with pytest.raises(ConfigError, match=f"{NAME}: this model has no text tower"):
         download(NAME)
     assert not any(path.endswith("model.safetensors") for path in hub.requests)
+
+
+def test_the_hub_tells_which_model_has_no_text_and_is_not_asked_once_it_is_cached(hub):
+    hub.files = {"config.json": b'{"architecture": "resnet18", "pretrained_cfg": {}}', "model.safetensors": b"weights"}
+    assert image_model_params("some/clip") is None and not hub.requests
+    assert image_model_params("some/resnet") == {"repo": "some/resnet"}
+    forget_the_list_of_files(download("some/resnet", check=lambda *_: None))
+    hub.requests.clear()
+    assert image_model_params("some/resnet") == {"repo": f"some/resnet@{COMMIT}"}
+    assert not hub.requests
 
 
 @pytest.mark.parametrize("of_timm", [{}, {"config.json": b'{"pretrained_cfg": {}}'}])
