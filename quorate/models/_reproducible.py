@@ -126,8 +126,8 @@ def _on(device: torch.device, rows: torch.Tensor) -> torch.Tensor:
 def _scaled(pixels: torch.Tensor, transform: ImageTransform) -> torch.Tensor:
     """`transform.scaled` for a batch on any device, with the same bits."""
     # CUDA would multiply by the reciprocal of a plain 255, which rounds differently.
-    numbers = torch.tensor([(255,) * 3, transform.mean, transform.std], dtype=torch.float32)
-    most, mean, std = _on(pixels.device, numbers)[..., None, None]
+    numbers = (torch.tensor(values, dtype=torch.float32) for values in ((255,), transform.mean, transform.std))
+    most, mean, std = (_on(pixels.device, values)[:, None, None] for values in numbers)
     return pixels.float().div_(most).sub_(mean).div_(std)
 
 

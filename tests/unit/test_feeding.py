@@ -92,13 +92,14 @@ def assert_bytes_give_the_features_of_floats(backbone, paths, cache, sent):
     assert torch.equal(found, from_floats(backbone, paths))
 
 
-def assert_scales_as_numpy(device):
-    found = _reproducible.encode(lambda x: x.flatten(1), ALL_BYTES, device, 3 * 256, transform=CLIP_INPUT)
-    assert np.array_equal(found[1].view(3, 16, 16).numpy(), CLIP_INPUT.scaled(ALL_BYTES[1].numpy()))
+def assert_scales_as_numpy(device, transform=CLIP_INPUT):
+    found = _reproducible.encode(lambda x: x.flatten(1), ALL_BYTES, device, 3 * 256, transform=transform)
+    assert np.array_equal(found[1].view(3, 16, 16).numpy(), transform.scaled(ALL_BYTES[1].numpy()))
 
 
-def test_every_byte_is_scaled_to_the_same_bits_as_before_the_tower():
-    assert_scales_as_numpy(CPU)
+@pytest.mark.parametrize("transform", [CLIP_INPUT, ImageTransform(16, False, "bicubic", (0.4,), (0.3,))])
+def test_every_byte_is_scaled_to_the_same_bits_as_before_the_tower(transform):
+    assert_scales_as_numpy(CPU, transform)
 
 
 @pytest.mark.parametrize("wrap", [lambda clip: clip, WithStatistics, Timed])
