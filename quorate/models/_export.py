@@ -5,7 +5,7 @@ import shutil
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol, runtime_checkable
 
 import torch
 
@@ -18,7 +18,6 @@ from quorate.models._folder import CONFIG, WEIGHTS
 from quorate.models._model_files import TOKENIZER
 from quorate.models._text_config import text_config
 from quorate.models._towers import TEXT_CONFIG, is_resized, siglip_sizes
-from quorate.models.image_model import ImageModel
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 
@@ -27,6 +26,20 @@ for layer in clip.visual.modules():  # open_clip ignores the config's activation
     if isinstance(layer, torch.nn.GELU):
         layer.approximate = 'tanh'"""
 """What a program must do to its model `clip` if the backbone `needs_tanh`."""
+
+
+@runtime_checkable
+class ImageModel(Protocol):
+    """A backbone that `_image_towers` builds, and not open_clip."""
+
+    def new_tower(self) -> torch.nn.Module:
+        """A copy of the model on the CPU."""
+
+    def save(self, folder: Path) -> None:
+        """Write the folder that `_image_towers` reads."""
+
+    def configs(self) -> tuple[dict[str, Any], dict[str, Any]]:
+        """The config of its library, and its preprocessing."""
 
 
 class ImageEncoder(torch.nn.Module):
@@ -51,7 +64,7 @@ class ImageEncoder(torch.nn.Module):
 
 def preprocessing(backbone: Any) -> dict[str, Any]:
     """How a backbone resizes and normalises images, as arguments of open_clip's PreprocessCfg."""
-    return dict((backbone.found if isinstance(backbone, ImageModel) else backbone.checkpoint).preprocess)
+    return dict(backbone.configs()[1] if isinstance(backbone, ImageModel) else backbone.checkpoint.preprocess)
 
 
 def needs_tanh(backbone: Any) -> bool:
@@ -62,7 +75,7 @@ def needs_tanh(backbone: Any) -> bool:
 def needs_transformers(backbone: Any) -> bool:
     """Whether the library transformers builds a tower."""
     if isinstance(backbone, ImageModel):
-        return not _image_towers.is_of_timm(backbone.found.config)
+        return not _image_towers.is_of_timm(backbone.configs()[0])
     return bool(backbone.checkpoint.architecture["text_cfg"].get("hf_model_name"))
 
 

@@ -172,6 +172,10 @@ class ImageModel(Backbone):
         """A copy of the model on the CPU. Raises ValueError and the libraries' errors."""
         return _image_towers.build(self.found.config, self._tensors(), self.transform.size)
 
+    def configs(self) -> tuple[dict[str, Any], dict[str, Any]]:
+        """The config of its library, and its preprocessing as for `ImageTransform.of`."""
+        return self.found.config, self.found.preprocess
+
     def save(self, folder: Path) -> None:
         """Write a folder that its library loads, and `_image_towers` too. Raises OSError."""
         found = self.found

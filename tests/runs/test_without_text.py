@@ -116,7 +116,7 @@ def test_the_commands_work_from_init_to_an_export_and_none_shows_zero_shot():
     with open_model(Wanted("first")) as opened, served(opened.classifier) as client:
         answer = client.post("/predict", content=Path("images", SITES[0], "blue/000.png").read_bytes())
     assert answer.json()["top"][0]["class"] == "blue"
-    refused = command("search", "first", "images", "--text", "a red one")
+    refused = command("search", "first", "images", "a red one")
     assert refused.exit_code == 2 and "no text tower" in " ".join(refused.output.split())
 
 
