@@ -92,7 +92,8 @@ class Matrix:
 
 def contradictions(evaluations: Evaluations, version: int) -> tuple[Contradiction, ...]:
     """The contradictions that the features have shown at version 0, or else those that a version's scores show."""
-    reported = (facts.get("exchanges", ()) for facts in evaluations.facts.get(0, {}).values())
+    simulated = {} if evaluations.sites else evaluations.facts.get(0, {})
+    reported = (facts.get("exchanges", ()) for facts in simulated.values())
     by_features = tuple(Contradiction.model_validate(found) for own in reported for found in own)
     return by_features or _among(evaluations, version, *_matrices(evaluations, version))
 

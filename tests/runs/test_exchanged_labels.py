@@ -41,7 +41,7 @@ def test_the_run_fails_with_the_owners_and_the_labels_and_passes_its_audit(has_f
     assert "green" not in caught.value.message
     assert command("audit", "r").exit_code == 0
     report = json.loads(Path("runs/r/report.json").read_text())
-    assert (report["version"] == 0) == has_features and report["trust"]["contradictions"][0]["fewer"] == ["west"]
+    assert (report["version"] == 0) == has_features and report["trust"]["contradictions"][0]["fewer"] == ["west-0"]
     assert caught.value.message[:40] in command("predict", "r", "images/west/blue", "--plugin", TOY).stderr
 
 

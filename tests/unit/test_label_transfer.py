@@ -47,6 +47,13 @@ def test_grades_on_one_line_with_other_shares_are_no_exchange(counts):
     assert not named(a=owner(0, centres=grades), b=owner(1, counts, centres=grades))
 
 
+def test_a_class_that_only_owners_of_one_block_have_is_no_exchange():
+    """The others know only the mildest grade beside the healthy, so a worse one is more typical of it than itself."""
+    grades = torch.tensor([[0.0], [3], [9]]) * torch.eye(1, DIM)
+    owners = {f"o{seed:02}": owner(seed, (40, 40, 0 if seed % 10 else 40), centres=grades) for seed in range(11)}
+    assert not named(**owners)
+
+
 @pytest.mark.parametrize("frames", [1, 10])
 def test_features_that_say_nothing_name_nobody_also_with_many_frames_of_few_videos(frames):
     nothing = torch.zeros(len(CLASSES), DIM)

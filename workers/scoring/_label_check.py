@@ -12,14 +12,18 @@ from quorate.workers.scoring._pairing import units_in
 MOST_IMAGES, FEWEST_OF_OWNER = 10_000, 50
 """Of more images only a sample is compared, unless that leaves an owner too few."""
 
+MOST_CLASSES = 500
+"""With more, the sample has too few images of a class to show anything."""
+
 
 def exchanged_labels(inputs: TaskInputs, owners: dict[str, Owner]) -> tuple[Contradiction, ...]:
     """Return the exchanges among these training clients, if this is the first evaluation of one model for all."""
     experiment = inputs.setting.experiment
     method = inputs.method
     has_one_model = method.traits.trains and not (method.has_personal_models or method.traits.groups)
-    has_classes = experiment.objective == "single_label" and experiment.evaluate.per_class
-    if inputs.task.base or inputs.resources.site or len(owners) < 2 or not (has_one_model and has_classes):
+    has_classes = experiment.objective == "single_label" and len(inputs.setting.classes) <= MOST_CLASSES
+    is_asked = has_one_model and has_classes and experiment.evaluate.per_class
+    if inputs.task.base or inputs.resources.site or len(owners) < 2 or not is_asked:
         return ()
     most = max(FEWEST_OF_OWNER, MOST_IMAGES // len(owners))
     samples = {name: _sample(inputs, owner, most) for name, owner in owners.items() if len(owner.images)}

@@ -5,7 +5,7 @@ owner's images are ranked by a linear discriminant that has never seen them. It 
 its AUC, so neither another camera nor another mix of classes turns the ranking around. An exchange does.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from statistics import NormalDist
 
@@ -77,37 +77,46 @@ def _contradiction(
 
 def _reversed(samples: Mapping[str, Sample], classes: int) -> Iterator[tuple[float, str, Pair]]:
     """Yield the AUC, the owner and the classes wherever the ranking is clearly the wrong way round."""
-    sizes = {name: own.sizes(classes) for name, own in samples.items()}
-    has = torch.stack([own >= FEWEST for own in sizes.values()]).double()
-    is_shared = (has.T @ has).triu(1) > 1
-    tests = float((has.T @ has)[is_shared].sum())
-    for name, scores in _scores(samples, classes) if tests else ():
-        y = samples[name].y
-        enough = sizes[name] >= FEWEST
-        means = (
-            torch.zeros(classes, classes, dtype=scores.dtype).index_add(0, y, scores)
-            / y.bincount(minlength=classes)[:, None]
-        )
-        lead = means.diagonal()[:, None] - means
-        for one, other in (is_shared & enough & enough[:, None] & (lead + lead.T < 0)).nonzero().tolist():
-            margins = scores[:, one] - scores[:, other]
-            auc = float((margins[y == one, None] - margins[y == other]).sign().mean()) / 2 + 0.5
-            m, n = sizes[name][[one, other]].tolist()
-            by_chance = NormalDist(0.5, ((m + n + 1) / (12 * m * n)) ** 0.5).cdf(auc)  # Mann and Whitney
-            if auc <= REVERSED and by_chance * tests < RISK:
-                yield auc, name, (one, other)
-
-
-def _scores(samples: Mapping[str, Sample], classes: int) -> Iterator[tuple[str, torch.Tensor]]:
-    """Yield each owner with the scores (N, classes) of its images by the discriminant of the other blocks."""
     names = sorted(samples)
     blocks = [names[start::BLOCKS] for start in range(min(BLOCKS, len(names)))]
-    rows = [torch.cat([_centred(samples[name], classes) for name in block]) for block in blocks]
-    moments = torch.stack([own.T @ own for own in rows])
+    having = _owners_with_both(samples.values(), classes)
+    tests = float(having[having > 1].sum())
+    for block, weights in zip(blocks, _discriminants(samples, blocks, classes), strict=True) if tests else ():
+        is_known = having > _owners_with_both(map(samples.__getitem__, block), classes)
+        for name in block:
+            for auc, by_chance, pair in _rankings(samples[name], weights, is_known):
+                if auc <= REVERSED and by_chance * tests < RISK:
+                    yield auc, name, pair
+
+
+def _owners_with_both(samples: Iterable[Sample], classes: int) -> torch.Tensor:
+    """For each pair of classes, how many of these owners have enough of both: (classes, classes), upper triangle."""
+    has = torch.stack([own.sizes(classes) >= FEWEST for own in samples]).double()
+    return (has.T @ has).triu(1)
+
+
+def _rankings(sample: Sample, weights: torch.Tensor, is_known: torch.Tensor) -> Iterator[tuple[float, float, Pair]]:
+    """Yield the AUC, its chance, and the pair, for the known pairs whose mean scores are the wrong way round."""
+    classes = len(is_known)
+    y = sample.y
+    sizes = sample.sizes(classes)
+    scores = functional.normalize(sample.x.double()) @ weights
+    means = scores.new_zeros(classes, classes).index_add(0, y, scores) / y.bincount(minlength=classes)[:, None]
+    lead = means.diagonal()[:, None] - means
+    is_suspect = is_known & (torch.minimum(sizes, sizes[:, None]) >= FEWEST) & (lead + lead.T < 0)
+    for one, other in is_suspect.nonzero().tolist():
+        margins = scores[:, one] - scores[:, other]
+        auc = float((margins[y == one, None] - margins[y == other]).sign().mean()) / 2 + 0.5
+        m, n = sizes[[one, other]].tolist()
+        yield auc, NormalDist(0.5, ((m + n + 1) / (12 * m * n)) ** 0.5).cdf(auc), (one, other)  # Mann and Whitney
+
+
+def _discriminants(samples: Mapping[str, Sample], blocks: list[list[str]], classes: int) -> list[torch.Tensor]:
+    """For each block of owners, the weights that the other blocks give."""
+    rows = (torch.cat([_centred(samples[name], classes) for name in block]) for block in blocks)
+    moments = torch.stack([own.T @ own for own in rows]).double()
     total = moments.sum(dim=0)
-    for block, own in zip(blocks, moments, strict=True):
-        weights = _discriminant((total - own).double(), classes)
-        yield from ((name, functional.normalize(samples[name].x.double()) @ weights) for name in block)
+    return [_discriminant(total - own, classes) for own in moments]
 
 
 def _centred(sample: Sample, classes: int) -> torch.Tensor:
