@@ -18,6 +18,7 @@ from quorate.infra.queues.bus import LocalBus
 from quorate.infra.runtime import CheckedStore, Runtime
 from quorate.infra.state_store.stream_copy import CopiedStream
 from quorate.learning.inference.adapter_file import flatten_groups
+from quorate.orchestrator.engine.core.errors import exchange_error
 from quorate.orchestrator.engine.effects import awaited_clients, lost_tasks
 from quorate.orchestrator.engine.effects.final_model import awaits_evaluation, send_to_absent_sites
 from quorate.orchestrator.engine.effects.protected_rounds import keeping_lease, require_key_holder
@@ -30,7 +31,7 @@ from quorate.orchestrator.experiment.outside_plugins import plugin_code
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.monitoring.broadcast import Broadcast
 from quorate.orchestrator.outcome import summary
-from quorate.orchestrator.outcome.exchanged_labels import refuse_exchanges
+from quorate.orchestrator.outcome.exchanged_labels import exchanges_at_end
 from quorate.orchestrator.storage import clearing, keys, more_versions, personal_models
 from quorate.orchestrator.storage.cleanup import sweep
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits, put_once
@@ -314,7 +315,8 @@ def _run_to_end(
         loop.run_to_end()
         if loop.rounds:
             loop.rounds.refinement.warn_of_failures()
-            refuse_exchanges(plan.method, commits, loop.journal.events)
+            if exchanges := exchanges_at_end(plan.method, commits, loop.journal.events):
+                raise exchange_error(exchanges)
         if stop := loop.state.stop:
             ending = Ending("finished", stop.words, cause=stop.code)
     except (RunFailed, KeyHolderUnavailable) as e:

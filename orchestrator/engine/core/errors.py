@@ -1,14 +1,18 @@
 """The errors with which a run ends when a round cannot close."""
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.engine.core import owners
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.schemas.causes import Cause
-from quorate.schemas.errors import CannotResume, QuorumError
+from quorate.schemas.errors import CannotResume, LabelsExchanged, QuorumError
 from quorate.schemas.run_records import LedgerEntry
+from quorate.schemas.scores._trust import Contradiction
+
+_MOST_EXCHANGED = 8
+"""An error names so many exchanges, and so many owners and labels of each."""
 
 NAMED = 8
 """Most clients that an error message names."""
@@ -116,3 +120,21 @@ def _clause(reason: str) -> str:
 def _outcomes(row: LedgerEntry) -> str:
     numbers = {"accepted": row.accepted, "late": row.late, "rejected": row.rejected, "lost": row.lost}
     return f"{row.asked} times: " + (", ".join(f"{n} {fate}" for fate, n in numbers.items() if n) or "no answer yet")
+
+
+def exchange_error(found: Sequence[Contradiction]) -> LabelsExchanged:
+    """Return the error that names the owners and the labels."""
+    hint = "compare a few of these images and correct the labels; if both sides are right, use the method licfl"
+    return LabelsExchanged("; ".join(map(_exchange, found[:_MOST_EXCHANGED])), hint=hint)
+
+
+def _exchange(found: Contradiction) -> str:
+    *first, last = found.classes
+    labels = f"the labels {listed(first, _MOST_EXCHANGED)} and {last}"
+    fewer = listed(found.fewer, _MOST_EXCHANGED)
+    if not found.more:
+        return f"{labels} are exchanged among {fewer}"
+    more = listed(found.more, _MOST_EXCHANGED)
+    sides = {"fewer": fewer, "more": more}
+    verdict = f", and zero-shot agrees with {sides[found.zero_shot_agrees_with]}" if found.zero_shot_agrees_with else ""
+    return f"{labels} are exchanged between {fewer} on one side and {more} on the other{verdict}"

@@ -1,11 +1,11 @@
 """Ends a simulation as soon as the evaluation of version 0 shows that owners have exchanged two labels."""
 
 from quorate.orchestrator.engine.core.actions import Action, Actions, Fail
+from quorate.orchestrator.engine.core.errors import exchange_error
 from quorate.orchestrator.engine.core.facts import Scored
 from quorate.orchestrator.engine.core.mode import Mode
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.engine.modes import Setup
-from quorate.orchestrator.outcome.exchanged_labels import exchange_error
 
 
 class ExchangedLabels(Mode):
