@@ -1,4 +1,4 @@
-"""The errors with which a run ends when a round cannot close."""
+"""The errors with which a run ends when a round cannot close, or when the owners' labels contradict each other."""
 
 from collections import Counter
 from collections.abc import Collection, Sequence
