@@ -61,7 +61,7 @@ def create_model_from_pretrained(name: str) -> tuple[Tower, Callable[[Any], torc
     transform = ImageTransform.of(json.loads((folder / PREPROCESS).read_bytes()))
     assert transform is not None
     tower = build(json.loads((folder / CONFIG).read_bytes()), load_file(folder / WEIGHTS), transform.size)
-    return tower, lambda image: torch.from_numpy(transform.scaled(transform.resized(image)))
+    return tower, lambda image: torch.from_numpy(transform.scaled(transform.resized(image.convert("RGB"))))
 
 
 def _of_timm(config: Mapping[str, Any], tensors: dict[str, torch.Tensor], side: int) -> Tower:

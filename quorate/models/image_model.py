@@ -149,8 +149,8 @@ class ImageModel(Backbone):
         return self._room.rows or batch_size(self.device, 1)
 
     def preprocess(self, image: Image.Image) -> torch.Tensor:
-        """Resize, crop and normalise an RGB image. Returns float32 (3, H, W)."""
-        return torch.from_numpy(self.transform.scaled(self.transform.resized(image)))
+        """Resize, crop and normalise an image. Returns float32 (3, H, W)."""
+        return torch.from_numpy(self.transform.scaled(self.transform.resized(image.convert("RGB"))))
 
     def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
         """Preprocessed images or their bytes (B, 3, H, W) -> float32 (B, D) on the CPU, raw."""
@@ -243,7 +243,7 @@ class ImageModel(Backbone):
     @activity.meanwhile("loading the backbone")
     def _tried(self) -> tuple[Tower, int]:
         """The model, and the length of its feature. Raises ConfigError."""
-        name, image = self.params.repo or self.found.weights, self.preprocess(Image.radial_gradient("L").convert("RGB"))
+        name, image = self.params.repo or self.found.weights, self.preprocess(Image.radial_gradient("L"))
         try:
             tower = self.new_tower()
             first, second = (encode(tower, image[None], devices.CPU, 0, 1) for _ in range(2))

@@ -23,6 +23,7 @@ from quorate.models.tiny import Tiny
 from quorate.pixels.decoding import MAX_ASPECT_RATIO
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, PluginError
+from tests.support.image_models import save_of_timm
 from tests.support.mini_clip import MINI, mini
 
 __all__ = ["mini"]
@@ -33,11 +34,21 @@ WEIGHTS = Path(_clip.__file__).parent / "weights"
 def choice(name: str, mini: Path) -> Choice:
     """A way to load a backbone without a download; one that needs no params is asked for by name alone."""
     params = {"open_clip": {"model": "mini", "weights": str(mini), "quick_gelu": False}}
+    if name == "image_model":
+        folder = mini.with_name("resnet")
+        if not folder.exists():
+            save_of_timm(folder)
+        params[name] = {"weights": str(folder)}
     return Choice(name=name, params=params.get(name, {}))
 
 
 @pytest.fixture(scope="module", params=names("quorate.models"))
 def backbone(request: pytest.FixtureRequest, mini: Path) -> Any:
+    return load("quorate.models", choice(request.param, mini))
+
+
+@pytest.fixture(scope="module", params=sorted(set(names("quorate.models")) - {"image_model"}))
+def with_text(request: pytest.FixtureRequest, mini: Path) -> Any:
     return load("quorate.models", choice(request.param, mini))
 
 
@@ -62,6 +73,7 @@ def test_fingerprint_is_the_same_each_time_and_builds_no_model(name: str, mini: 
     one, other = (load("quorate.models", choice(name, mini)) for _ in range(2))
     assert one.fingerprint == other.fingerprint
     assert len(bytes.fromhex(one.fingerprint)) == 32
+    assert "_tried" not in vars(one)
     assert one.dim > 0
     assert "_model" not in vars(one)
 
@@ -131,7 +143,8 @@ def test_image_has_the_same_bits_with_any_number_of_threads(backbone: Any, threa
     assert torch.equal(seen[0], seen[2])
 
 
-def test_texts_are_raw_and_independent_of_their_company(backbone: Any) -> None:
+def test_texts_are_raw_and_independent_of_their_company(with_text: Any) -> None:
+    backbone = with_text
     texts = [f"a picture of a {word}" for word in ("house", "red boat", "zeppelin", "")] * 10
     features = backbone.encode_texts(texts)
     assert (features.shape, features.dtype) == ((40, backbone.dim), torch.float32)
@@ -141,8 +154,8 @@ def test_texts_are_raw_and_independent_of_their_company(backbone: Any) -> None:
     assert backbone.encode_texts([]).shape == (0, backbone.dim)
 
 
-def test_overlong_text_is_cut(backbone: Any) -> None:
-    assert backbone.encode_texts(["house " * 10_000]).isfinite().all()
+def test_overlong_text_is_cut(with_text: Any) -> None:
+    assert with_text.encode_texts(["house " * 10_000]).isfinite().all()
 
 
 def test_scale_is_what_cosines_are_multiplied_by(backbone: Any) -> None:

@@ -123,8 +123,8 @@ def test_the_commands_work_from_init_to_an_export_and_none_shows_zero_shot():
 @pytest.mark.slow
 def test_labelling_goes_on_with_a_model_of_the_first_answers():
     archive = paint(Path("archive"), domains=("flat",), per_class=8)
-    first = quorate.label(archive, list(COLOURS), count=12, backbone="resnet")
-    second = quorate.label(archive, answers={path: path.parent.name for path in first}, count=6)
+    first = quorate.next_images(archive, list(COLOURS), count=12, backbone="resnet")
+    second = quorate.next_images(archive, answers={path: path.parent.name for path in first}, count=6)
     assert len(second) == 6 and set(first).isdisjoint(second)
 
 
