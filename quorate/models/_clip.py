@@ -266,8 +266,9 @@ class Clip(Backbone):
     def _image_encoder(self) -> Any:
         """The model for `encode_images`. Where images pass one at a time, its image tower is made for that."""
         if self._uses_int8:
-            with deterministic():  # the rotated weights must not depend on the number of threads either
-                return replaced(self._model, {"visual": _int8.quantised(with_fewer_copies(self._model.visual))})
+            with deterministic() as threads:  # the rotated weights must not depend on the number of threads either
+                tower = _int8.quantised(with_fewer_copies(self._model.visual), threads)
+            return replaced(self._model, {"visual": tower})
         if self._wants_int8 and not self._uses_autocast:  # as an error, because commands show no other lines of the log
             reason = self._int8_obstacle
             log.error("images are encoded in fp32, which is slower but gives as good a model", reason=reason)

@@ -7,12 +7,14 @@ Features can differ between kinds of processor, because a difference in the last
 share one cache. The quantised weights take one more byte each, which is 85 MB for SigLIP.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any
 
 import torch
 from torch import nn
 
+from quorate.compute.lasting_threads import run_all
 from quorate.models._build import library
 from quorate.models._module_copies import replaced
 from quorate.models._tower_shape import depth_and_width
@@ -28,18 +30,18 @@ def obstacle(vision: Mapping[str, Any]) -> str:
     return "" if torch.backends.cpu.get_cpu_capability() in INSTRUCTIONS else "int8 needs a processor with AVX2"
 
 
-def quantised(tower: nn.Module) -> nn.Module:
-    """A copy of a tower for one image at a time, without gradients."""
-    parts: dict[str, nn.Module] = {}
+def quantised(tower: nn.Module, threads: int = 1) -> nn.Module:
+    """A copy of a tower for one image at a time, without gradients. threads: how many make its layers."""
+    jobs: dict[str, Callable[[], nn.Module]] = {}
     for name, layer in tower.named_modules():
         has_all_tokens = "blocks." in name or name.endswith("attn_pool.kv")
-        if has_all_tokens and name.rpartition(".")[0] not in parts and (part := _in_int8(layer)):
-            parts[name] = part
-    return replaced(tower, parts)
+        if has_all_tokens and name.rpartition(".")[0] not in jobs and (job := _conversion(layer)):
+            jobs[name] = job
+    return replaced(tower, dict(zip(jobs, run_all(jobs.values(), "tower", threads), strict=True)))
 
 
-def _in_int8(layer: Any) -> nn.Module | None:
-    """What stands in for a layer. None for one with further steps, such as a gate, whose parts are replaced instead."""
+def _conversion(layer: Any) -> Callable[[], nn.Module] | None:
+    """Makes the layer in int8. None for one with further steps, such as a gate, whose parts are converted instead."""
     from timm import layers as timm  # noqa: PLC0415
 
     from quorate.models import _onnx_layers  # noqa: PLC0415  (a run on cached features needs neither)
@@ -48,14 +50,14 @@ def _in_int8(layer: Any) -> nn.Module | None:
     kinds = [type(step) for step in steps]
     weights = [(step.weight, step.bias) for step in steps if type(step) is nn.Linear]
     if type(layer) is nn.Linear:
-        return _onnx_layers.linear((layer.weight, layer.bias))
+        return partial(_onnx_layers.linear, (layer.weight, layer.bias))
     if type(layer) in (timm.Mlp, nn.Sequential) and kinds == [nn.Linear, nn.GELU, nn.Linear]:
-        return _onnx_layers.mlp(weights[0], weights[1], steps[1].approximate)
+        return partial(_onnx_layers.mlp, weights[0], weights[1], steps[1].approximate)
     if type(layer) is timm.Attention and kinds == [nn.Linear, nn.Linear]:
-        return _onnx_layers.attention(weights[0], weights[1], layer.num_heads, layer.scale)
+        return partial(_onnx_layers.attention, weights[0], weights[1], layer.num_heads, layer.scale)
     if type(layer) is library().transformer.Attention and kinds == [nn.Linear] and _has_fixed_scales(layer):
         qkv = (layer.in_proj_weight, layer.in_proj_bias)
-        return _onnx_layers.attention(qkv, weights[0], layer.num_heads, layer.scale)
+        return partial(_onnx_layers.attention, qkv, weights[0], layer.num_heads, layer.scale)
     return None
 
 

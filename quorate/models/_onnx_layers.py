@@ -1,10 +1,11 @@
 """Layers of a transformer that ONNX Runtime computes, with matrix products in int8 and everything else in fp32.
 
-A layer's graph is written from its weights in milliseconds, so no model is exported, calibrated or stored. Each output
+A layer's graph is written straight from its weights, so no model is exported, calibrated or stored. Each output
 has its own scale for the weights. ONNX Runtime finds the range of the inputs in each call, so pass one image at a time.
 """
 
-from functools import cache
+from contextlib import suppress
+from functools import reduce
 from math import gcd
 from typing import Any
 
@@ -14,7 +15,6 @@ import onnxruntime as runtime
 import torch
 from numpy.typing import ArrayLike
 from onnx import helper
-from scipy.linalg import hadamard
 from torch import nn
 
 MIXED_CHANNELS = 32
@@ -57,7 +57,6 @@ class OnnxLayer(nn.Module):
 
     def __init__(self, model: bytes) -> None:
         super().__init__()
-        _prepare_runtime()
         options = runtime.SessionOptions()
         options.intra_op_num_threads = 1
         options.graph_optimization_level = runtime.GraphOptimizationLevel.ORT_DISABLE_ALL
@@ -70,12 +69,15 @@ class OnnxLayer(nn.Module):
         return torch.from_numpy(self._session.run(None, {INPUT: tokens.numpy()})[0])
 
 
-@cache
 def _prepare_runtime() -> None:
     """All layers share one pool of memory, which keeps their tensors in the processor's cache."""
     runtime.disable_telemetry_events()  # a program may have loaded it before `telemetry.turn_off`
     memory = runtime.OrtMemoryInfo("Cpu", runtime.OrtAllocatorType.ORT_ARENA_ALLOCATOR, 0, runtime.OrtMemType.DEFAULT)
-    runtime.create_and_register_allocator(memory, runtime.OrtArenaCfg({}))
+    with suppress(RuntimeError):  # or it may have made such a pool already
+        runtime.create_and_register_allocator(memory, runtime.OrtArenaCfg({}))
+
+
+_prepare_runtime()
 
 
 class _Graph:
@@ -121,7 +123,8 @@ class _Graph:
     def _rotated(self, x: str, matrix: torch.Tensor) -> tuple[str, torch.Tensor]:
         """Hadamard's orthogonal matrix spreads each channel evenly over its group, and keeps the product."""
         size = gcd(matrix.shape[1], MIXED_CHANNELS)
-        rotation = (hadamard(size) / size**0.5).astype(np.float32)
+        hadamard = reduce(np.kron, [np.array([[1, 1], [1, -1]])] * (size.bit_length() - 1), np.ones((1, 1)))
+        rotation = (hadamard / size**0.5).astype(np.float32)
         groups = self.add("MatMul", self.add("Reshape", x, [-1, size]), rotation)
         rotated = matrix.reshape(-1, size) @ torch.from_numpy(rotation)
         return self.add("Reshape", groups, self.add("Shape", x)), rotated.view(matrix.shape)

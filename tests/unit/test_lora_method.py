@@ -85,10 +85,11 @@ def test_each_parameter_of_the_training_changes_the_update(change):
     assert (changed - usual).norm() > 0.1 * usual.norm()
 
 
-def test_it_trains_in_bf16_where_the_backbone_does_and_sends_float32(monkeypatch):
+@pytest.mark.parametrize("variant", ["bf16", "int8"])
+def test_it_trains_in_bf16_where_the_backbone_does_and_sends_float32(monkeypatch, variant):
     model = version_1(OWNERS)
     exact = update_of(OWNERS[0], model, 3)["1-weight-up"]
-    monkeypatch.setattr(type(toys.TOY), "image_variant", "bf16", raising=False)
+    monkeypatch.setattr(type(toys.TOY), "image_variant", variant, raising=False)
     monkeypatch.setattr("quorate.learning.adapters._image_tower.has_fast_bf16", lambda _: True)
     rounded = update_of(OWNERS[0], model, 3)["1-weight-up"]
     assert rounded.dtype == torch.float32 and 0 < (rounded - exact).norm() < 0.3 * exact.norm()

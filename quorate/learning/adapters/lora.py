@@ -105,7 +105,7 @@ class Lora(Plugin):
 
         targets: change only matrices whose names contain one of these. By default all matrices change; `[attn]` selects
         the attention of a ViT. precision: `bf16` is faster on GPUs that support it (Ampere and newer); other devices
-        compute in fp32. `auto` also takes bf16 on a CPU on which the backbone does.
+        compute in fp32. `auto` also takes bf16 on a CPU that has it, unless the backbone encodes in fp32.
         blocks: change only the last so many blocks. A CPU then computes the others once per image.
         Their output goes into QUORATE_CACHE: 0.6 MB per image with SigLIP, and at most 4 GiB per process.
         Images that do not fit are computed again in each epoch, as are all with `augment`.
