@@ -29,7 +29,7 @@ def points(report: Report, events: Sequence[Event], evaluations: Evaluations) ->
     earlier = first(events, ContinuedEvent)
     has_updates = report.version or any(event.event in UP for event in events)
     if report.status in ("failed", "cancelled") and not has_updates:
-        return [Point("Model:", "None was trained, because no owner sent anything to learn from.")]
+        return [Point("Model:", "None was trained, and no owner sent anything to learn from.")]
     is_alone = len(evaluations.clients) == 1 and len(started.experiment.get("sites") or ()) < 2
     return [
         _model(report, evaluations, earlier.run or started.earlier),
