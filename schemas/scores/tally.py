@@ -19,7 +19,10 @@ from quorate.schemas.scores.thresholds import Decisions
 
 @dataclass(frozen=True)
 class _Class:
-    """own, others: how many independent images have the class, and lack it. mixed: the pairs of both in one unit."""
+    """own, others: how many independent images have the class, and lack it. mixed: the pairs of both in one unit.
+
+    lacking: the images that lack it. decided: may cover fewer owners, because a threshold needs their histograms.
+    """
 
     scores: ClassScores
     decided: Decisions
@@ -27,15 +30,20 @@ class _Class:
     own: float
     others: float
     mixed: float
+    lacking: int
 
     def estimates(self, *, has_labels: bool) -> ScoresOfClass:
         found, auc = self.decided, self.scores.auc
+        of_own = self.scores.images / self.own if self.own else 1.0
+        of_others = self.lacking / self.others if self.others else 1.0
+        taken = found.right + found.wrong
+        of_taken = (found.right * of_own + found.wrong * of_others) / max(1, taken)  # as on the side they come from
         return ScoresOfClass(
             name=self.scores.name,
             images=self.scores.images,
-            sensitivity=_share(found.right, found.own, self.own),
-            specificity=_share(found.others - found.wrong, found.others, self.others),
-            precision=_share(found.right, found.right + found.wrong, self._taken),
+            sensitivity=_share(found.right, found.own, of_own),
+            specificity=_share(found.others - found.wrong, found.others, of_others),
+            precision=_share(found.right, taken, of_taken),
             auc=auc_interval(auc or 0.0, self.own, self.others, self.auc_variance) if self.is_ranked else None,
             average_precision=_average_precision([self]),
             threshold=found.probability if has_labels else None,
@@ -50,16 +58,8 @@ class _Class:
     def auc_variance(self) -> float:
         """DeLong's, for units (Obuchowski, Biometrics 53, 1997). It is 0 without a histogram."""
         of_own, of_others = self.histogram.spreads()
-        together = min(self.mixed / (self.decided.own * self.decided.others or 1), 1 / sqrt(self.own * self.others))
+        together = min(self.mixed / (self.scores.images * self.lacking), 1 / sqrt(self.own * self.others))
         return of_own / self.own + of_others / self.others + 2 * together * sqrt(of_own * of_others)
-
-    @property
-    def _taken(self) -> float:
-        """How many independent images get the class. They come in units like those of the side that they are from."""
-        found = self.decided
-        sides = ((found.right, found.own, self.own), (found.wrong, found.others, self.others))
-        squares = sum(taken * images / units for taken, images, units in sides if units)
-        return max(1.0, (found.right + found.wrong) ** 2 / (squares or 1))
 
 
 @dataclass(frozen=True)
@@ -154,12 +154,15 @@ class Tally:
             pairs = sum(own.other_pairs.get(c, most - own.grouped_pairs.get(c, 0)) for own, most in self.parts)
             sizes = effective_size(scores.images, scores.grouped_pairs), effective_size(others, pairs)
             mixed = max(0.0, self._pairs - scores.grouped_pairs - pairs)
-            found.append(_Class(scores, decided, histograms.get(c, Histogram()), *sizes, mixed))
+            found.append(_Class(scores, decided, histograms.get(c, Histogram()), *sizes, mixed, others))
         return found
 
 
-def _share(hits: int, images: int, units: float) -> Estimate | None:
-    return share_of(min(1.0, max(0.0, hits / images)), min(images, units)) if images > 0 else None
+def _share(hits: int, images: int, per_unit: float) -> Estimate | None:
+    """per_unit: so many of the images are worth one independent image."""
+    if images <= 0:
+        return None
+    return share_of(min(1.0, max(0.0, hits / images)), max(1.0, images / max(1.0, per_unit)))
 
 
 def _average_precision(labels: Sequence[_Class], variance: float = 0.0) -> Estimate | None:
