@@ -103,7 +103,8 @@ def section(report: Report, started: StartedEvent, evaluations: Evaluations, exp
     """Return what the first screen leaves out."""
     said = [*_sent(report, started, export)]
     if started.experiment.get("secure_aggregation") and (floor := _floor(started)):
-        said.append(f"The coordinator read sums of {floor} or more. One sum, or a comparison, can single an owner out.")
+        said.append(f"With masks (secure aggregation), the coordinator read sums of {floor} or more owners.")
+        said.append("One sum, or a comparison of sums, can single an owner out.")
     if has_exact_figures(started, export):
         said.append(EXACT_AT_SITE)
     elif evaluations.keeps_scores and started.experiment.get("sites"):

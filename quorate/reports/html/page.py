@@ -73,7 +73,7 @@ def render(data: PageData, pictures: Sequence[Picture] = (), attached: Attached 
 def _standing(run: RunTimeline) -> str:
     """How far the run has come. One whose model has settled needed no more versions."""
     if run.cause == Stop.SETTLED:
-        return f"finished, version {run.version}: more training no longer changed the model"
+        return f"finished, version {run.version}: more training hardly changed the model"
     if run.status == "finished" and run.reason:
         return f"ended at version {run.version} of {run.versions}: {run.reason}"
     return f"{run.status}, version {run.version} of {run.versions}"
