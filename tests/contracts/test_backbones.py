@@ -660,12 +660,14 @@ def test_the_device_is_the_best_there_is(monkeypatch: pytest.MonkeyPatch, cuda: 
 PREFIX, TEXTS = "a picture of a", ["a picture of a cup", "a picture of a fire truck in the rain"]
 
 
-def test_the_words_own_embeddings_give_the_texts_own_features(backbone: Any) -> None:
+def test_the_words_own_embeddings_give_the_texts_own_features(with_text: Any) -> None:
+    backbone = with_text
     steered = backbone.encode_steered(TEXTS, backbone.embed(PREFIX))
     assert torch.allclose(steered, backbone.encode_texts(TEXTS), atol=1e-5)
 
 
-def test_the_embeddings_of_other_words_are_as_good_as_the_other_words(backbone: Any) -> None:
+def test_the_embeddings_of_other_words_are_as_good_as_the_other_words(with_text: Any) -> None:
+    backbone = with_text
     before = backbone.encode_texts(TEXTS)
     steered = backbone.encode_steered(TEXTS, backbone.embed("a sketch of a"))
     assert torch.allclose(steered, backbone.encode_texts([t.replace("picture", "sketch") for t in TEXTS]), atol=1e-5)
@@ -673,7 +675,8 @@ def test_the_embeddings_of_other_words_are_as_good_as_the_other_words(backbone: 
     assert torch.equal(backbone.encode_texts(TEXTS), before)  # nothing of it stays behind
 
 
-def test_gradients_reach_every_vector_of_the_context_and_nothing_else(backbone: Any) -> None:
+def test_gradients_reach_every_vector_of_the_context_and_nothing_else(with_text: Any) -> None:
+    backbone = with_text
     context = backbone.embed(PREFIX).requires_grad_()
     assert context.shape[0] == 4 and context.dtype == torch.float32
     backbone.encode_steered(TEXTS, context)[:, 0].sum().backward()

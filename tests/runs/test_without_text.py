@@ -31,8 +31,9 @@ from tests.support.site_federation import command
 from tests.support.toys import COLOURS, paint
 
 ZERO_SHOT = re.compile(r".{0,60}(?:zero.shot|without training).{0,60}", re.IGNORECASE)
-NEED_TEXT = {"cca", "fedclip", "promptfl", "zero_shot", "zoopfl"}
-WITH_ANY_ADAPTER = {"feddf", "fedmd", "perada", "tripleplay"}
+NEED_TEXT = {"cca", "fedclip", "promptfl", "tripleplay", "zero_shot", "zoopfl"}
+LINEAR = {"adapter": "linear"}
+WITH_ANY_ADAPTER = {"feddf": {"adapters": {"all": LINEAR}}, "fedmd": {"adapters": {"all": LINEAR}}, "perada": LINEAR}
 
 
 class MeanColour(Plugin, Backbone):
@@ -122,9 +123,12 @@ def test_the_commands_work_from_init_to_an_export_and_none_shows_zero_shot():
 
 @pytest.mark.slow
 def test_labelling_goes_on_with_a_model_of_the_first_answers():
-    archive = paint(Path("archive"), domains=("flat",), per_class=8)
+    archive, truth = Path("archive"), {}
+    archive.mkdir()
+    for number, file in enumerate(sorted(Path("images", SITES[0]).glob("*/*.png"))):
+        truth[Path(shutil.copy(file, archive / f"{number}.png")).name] = file.parent.name
     first = quorate.next_images(archive, list(COLOURS), count=12, backbone="resnet")
-    second = quorate.next_images(archive, answers={path: path.parent.name for path in first}, count=6)
+    second = quorate.next_images(archive, answers={path: truth[path.name] for path in first}, count=6)
     assert len(second) == 6 and set(first).isdisjoint(second)
 
 
@@ -170,7 +174,7 @@ def test_noisy_scores_without_zero_shot_must_beat_guessing(outcomes, has_learned
 @pytest.mark.parametrize(
     "changes",
     [
-        *({"method": name} for name in sorted(NEED_TEXT | WITH_ANY_ADAPTER)),
+        *({"method": name} for name in sorted(NEED_TEXT | WITH_ANY_ADAPTER.keys())),
         {"method": {"name": "fedavg", "params": {"adapter": "residual"}}},
         {"method": "fedavg", "objective": "captions"},
     ],
@@ -191,8 +195,8 @@ def test_a_method_from_outside_that_needs_text_is_refused_too():
 @pytest.mark.parametrize("name", sorted(set(names("quorate.learning.methods")) - NEED_TEXT - {"lora"}))
 def test_every_other_method_learns(name):
     changes = {"model": "own:MeanColour", "rounds": {"versions": 6}, "evaluate": {"every": 0, "alone": False}}
-    method = {"name": name, "params": {"adapter": "linear"} if name in WITH_ANY_ADAPTER else {}}
-    if name in ("feddf", "fedmd", "perada"):
+    method = {"name": name, "params": WITH_ANY_ADAPTER.get(name, {})}
+    if name in WITH_ANY_ADAPTER:
         changes["public"] = {
             "name": "folder",
             "params": {"root": str(paint(Path(name), domains=("a", "b", "c", "d")) / "d")},

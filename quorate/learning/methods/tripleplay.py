@@ -115,6 +115,7 @@ class TriplePlay(LocalMethod):
     profile = MethodProfile(
         standardised_params={"lr": 1e-3, "epochs": 3, "rank": 16, "alpha": 32.0},
         model_params=("adapter", "rank", "alpha"),
+        needs_text=True,
     )
     traits = Traits(seeded=True, standardised=True, noisy_steps=True)
 
@@ -135,11 +136,6 @@ class TriplePlay(LocalMethod):
         lr: PositiveFloat = 3e-3
 
     params: Params
-
-    @property
-    def adapter_needs_text(self) -> bool:
-        """Only the linear head can do without."""
-        return self.params.adapter != "linear"
 
     def model_warnings(self, setting: Setting) -> Iterator[str]:
         """Of the recipe, and of the parts that are switched off."""
