@@ -33,6 +33,7 @@ nav:
       - reference/report-json.md
       - reference/report-ranking.md
       - reference/measurements.md
+      - reference/timings.md
       - reference/how-logistic-works.md
       - reference/architecture.md
       - reference/glossary.md

@@ -16,6 +16,11 @@ from benchmarks.timing.sets import Measured, Set
 SIZES = ("300,4,3", "6000,30,3")
 
 
+def line(row: Row, sets: list[Set]) -> list[str]:
+    found = [cell for data in (sets if row.reads_set else sets[:1]) for cell in cells(row, data)]
+    return [f"`{row.call}`", row.alternative, *found, *[""] * (2 * len(sets) - len(found))]
+
+
 def cells(row: Row, data: Set) -> list[str]:
     """Measure Quorate, and then the alternative."""
     found = [_cell(row.ours(data)), _cell(row.theirs(data)) if row.theirs else ""]
@@ -37,8 +42,7 @@ def main(root: Path, names: tuple[str, ...], sizes: tuple[str, ...]) -> None:
     for data in sets:
         data.prepare()
     where = here()
-    chosen = [row for name, row in ROWS.items() if name in names or not names]
-    lines = [[f"`{row.call}`", row.alternative, *(c for data in sets for c in cells(row, data))] for row in chosen]
+    lines = [line(row, sets) for name, row in ROWS.items() if name in names or not names]
     heads = ["call", "alternative", *(f"{size}: {who}" for size in sizes for who in ("Quorate", "alternative"))]
     click.echo(f"{table(heads, lines)}\n{place(where)}")
 

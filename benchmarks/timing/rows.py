@@ -27,17 +27,22 @@ Measure = Callable[[Set], Measured]
 Call = Callable[[], object]
 
 REPEAT_S = 1.0
-BATCH = 32
+BATCH = 16
+"""The most images that the server takes in a request."""
 
 
 @dataclass(frozen=True)
 class Row:
-    """call: what the user types. alternative, theirs: the name and the measure of the best simple one, if any."""
+    """call: what the user types. alternative, theirs: the name and the measure of the best simple one, if any.
+
+    reads_set: its time depends on the size of the set. Other rows are measured only on the first one.
+    """
 
     call: str
     ours: Measure
     alternative: str = ""
     theirs: Measure | None = None
+    reads_set: bool = True
 
 
 def _trained(data: Set) -> Measured:
@@ -114,7 +119,7 @@ def _on_new_texts(search: Callable[[str], object]) -> Call:
 def _new_pictures(count: int) -> Row:
     ours = _python(lambda: _on_new_pictures(quorate.load(RUN).predict, count))
     theirs = _python(lambda: _on_new_pictures(alternatives.classifier(), count))
-    return Row(f"Result.predict, {count} new", ours, "open_clip", theirs)
+    return Row(f"Result.predict, {count} new", ours, "open_clip", theirs, reads_set=False)
 
 
 def _stored_features() -> Call:
@@ -148,7 +153,7 @@ def _request(call: str, path: str, body: Callable[[], bytes]) -> Row:
             return _median(partial(_post, connection, path, body()))
 
     ours = partial(timed, (*QUORATE, "serve", RUN, "--host", "127.0.0.1", "--port"))
-    return Row(call, ours, "open_clip in Starlette", partial(timed, (*ALTERNATIVE, "served")))
+    return Row(call, ours, "open_clip in Starlette", partial(timed, (*ALTERNATIVE, "served")), reads_set=False)
 
 
 ROWS = {
@@ -161,11 +166,11 @@ ROWS = {
     "review": _command(f"review {EXPERIMENT} --to out.csv", "scikit-learn, 5 folds", "reviewed"),
     "adapt": _command(f"adapt {RUN} data/site-0 --to out", "scikit-learn, 5 folds", "adapted"),
     "search": _command(f"search {RUN} data boat", "open_clip and FAISS", "searched"),
-    "export": _command(f"export {RUN} --to out"),
+    "export": replace(_command(f"export {RUN} --to out"), reads_set=False),
     "http-one": _request("POST /predict", "/predict", _jpeg),
     "http-batch": _request(f"POST …/infer, {BATCH} images", f"/v2/models/{RUN}/infer", _batch),
     "sites": Row("quorate submit, to version 1", sites.first_model),
-    "python-load": Row("quorate.load", _python(lambda: partial(quorate.load, RUN))),
+    "python-load": Row("quorate.load", _python(lambda: partial(quorate.load, RUN)), reads_set=False),
     "python-one": _new_pictures(1),
     "python-batch": _new_pictures(BATCH),
     "python-cached": Row(
