@@ -2,6 +2,8 @@
 
 transformers leaves defaults out of its files, so those below must be its own. Whatever open_clip would compute
 differently is refused. Only a centre crop may differ, by one pixel.
+
+transformers itself does not load them: it rounds differently, which would change the features of stored caches.
 """
 
 from collections.abc import Callable
