@@ -47,6 +47,8 @@ def experiment(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
         patch.setenv("QUORATE_CACHE", str(folder / "cache"))
+        # Scenes share their drawings, and the tests count on every image that is no exact copy.
+        patch.setattr("quorate.data.splitting.run_split.with_near_copies", lambda images, *_: images)
         yield scenes_experiment(table, "captions", versions=2, lr=0.01)
 
 
