@@ -13,7 +13,7 @@ from benchmarks.markdown import place, table
 from benchmarks.timing.rows import ROWS, Row
 from benchmarks.timing.sets import Measured, Set
 
-SIZES = ("300,4,3", "6000,30,3")
+SIZES = ("300,4,3", "3000,25,3")
 
 
 def line(row: Row, sets: list[Set]) -> list[str]:
