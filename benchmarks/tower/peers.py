@@ -65,6 +65,10 @@ def file_of(*, vnni: bool) -> Path:
     return RESULTS / ("peers.json" if vnni else "peers_without_vnni.json")
 
 
+def stored() -> list[Path]:
+    return sorted(RESULTS.glob("peers*.json"))
+
+
 def ours(clip: Clip, folder: Path, paths: Sequence[Path]) -> Array:
     """With an empty cache. The hash of the weights is known after the first call."""
     return Features(WithStatistics(clip), Path(tempfile.mkdtemp(dir=folder))).images(paths).features.numpy()
