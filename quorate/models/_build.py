@@ -224,7 +224,7 @@ def _fill(model: Any, tensors: Tensors, checkpoint: Checkpoint) -> None:
 
 def _resize_positions(tensors: Tensors, model: Any) -> None:
     """Interpolate the embeddings of the patches' positions for the model's size, as open_clip and timm do."""
-    from timm.layers import resample_abs_pos_embed  # noqa: PLC0415
+    from timm.layers.pos_embed import resample_abs_pos_embed  # noqa: PLC0415
 
     library().factory.resize_pos_embed(tensors, model)
     if TIMM_POSITIONS in tensors and tensors[TIMM_POSITIONS].shape != model.visual.trunk.pos_embed.shape:
