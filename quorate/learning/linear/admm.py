@@ -257,7 +257,7 @@ class Solver:
         reflected = 2 * logits - targets
         mean = reflected.mean(dim=0)
         size = max(1, BLOCK // mean.shape[1:].numel() if mean.is_cpu else len(y))
-        blocks = zip(mean.split(size), y.split(size), strict=True)
+        blocks = zip(torch.split(mean, size), torch.split(y, size), strict=True)
         moved = torch.cat([losses.proximal_step(*block, weights, rho) for block in blocks])
         moved = torch.where(learning[:, :, None], moved, mean)
         return reflected.sub_(mean).add_(moved).sub_(logits).mul_(RELAXATION).add_(targets)
