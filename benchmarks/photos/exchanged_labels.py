@@ -34,7 +34,7 @@ def main(sets: Path, backbone: str) -> None:
     """SETS has a folder for each data set, with `OWNER/CLASS/FILE` or `CLASS/FILE`."""
     logs.set_up_library()
     features = Features(plugins.load("quorate.models", BACKBONES[backbone]), settings.read().cache)
-    found = []
+    found = list[list[str]]()
     for folder in sets_in(sets):
         files = sorted(file for file in folder.rglob("*") if file.suffix.lower() in (".jpg", ".jpeg", ".png"))
         found += rows(folder.name, files, features.images(files).features)

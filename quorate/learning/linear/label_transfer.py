@@ -46,9 +46,9 @@ class Sample:
 
     def sizes(self, classes: int) -> torch.Tensor:
         """How many independent images each class is worth, by Kish's formula: (classes,)."""
-        (labels, _), counts = torch.stack([self.y, self.units]).unique(dim=1, return_counts=True)
+        (labels, _), counts = torch.unique(torch.stack([self.y, self.units]), dim=1, return_counts=True)
         images, squares = (labels.bincount(counts.double() ** power, minlength=classes) for power in (1, 2))
-        return images.square() / squares.clamp(min=1)
+        return torch.square(images) / torch.clamp(squares, min=1)
 
 
 def exchanges(samples: Mapping[str, Sample], classes: tuple[str, ...]) -> tuple[Contradiction, ...]:
