@@ -42,18 +42,19 @@ def quantised(tower: nn.Module, threads: int = 1) -> nn.Module:
 
 def _conversion(layer: Any) -> Callable[[], nn.Module] | None:
     """Makes the layer in int8. None for one with further steps, such as a gate, whose parts are converted instead."""
-    from timm import layers as timm  # noqa: PLC0415
+    from timm.layers.attention import Attention  # noqa: PLC0415
+    from timm.layers.mlp import Mlp  # noqa: PLC0415
 
-    from quorate.models import _onnx_layers  # noqa: PLC0415  (a run on cached features needs neither)
+    from quorate.models import _onnx_layers  # noqa: PLC0415  (a run on cached features needs none of these)
 
     steps: list[Any] = [step for step in layer.children() if not isinstance(step, nn.Identity | nn.Dropout)]
     kinds = [type(step) for step in steps]
     weights = [(step.weight, step.bias) for step in steps if type(step) is nn.Linear]
     if type(layer) is nn.Linear:
         return partial(_onnx_layers.linear, (layer.weight, layer.bias))
-    if type(layer) in (timm.Mlp, nn.Sequential) and kinds == [nn.Linear, nn.GELU, nn.Linear]:
+    if type(layer) in (Mlp, nn.Sequential) and kinds == [nn.Linear, nn.GELU, nn.Linear]:
         return partial(_onnx_layers.mlp, weights[0], weights[1], steps[1].approximate)
-    if type(layer) is timm.Attention and kinds == [nn.Linear, nn.Linear]:
+    if type(layer) is Attention and kinds == [nn.Linear, nn.Linear]:
         return partial(_onnx_layers.attention, weights[0], weights[1], layer.num_heads, layer.scale)
     if type(layer) is library().transformer.Attention and kinds == [nn.Linear] and _has_fixed_scales(layer):
         qkv = (layer.in_proj_weight, layer.in_proj_bias)
