@@ -238,7 +238,8 @@ def test_a_site_keeps_the_record_of_a_run_that_began_with_copies_in_two_parts(tm
     records, site = SiteRecords(tmp_path), Site("clinic", site_data(data=data, private=tmp_path))
     records.write("run", record := Splitter(data, 0, "clinic").decide(read_images(data, tmp_path))[0])
     RunData(Setting(experiment=experiment()), "run", tmp_path / "cache", site).begin()
-    assert records.read("run").without_labels() == record
+    kept = records.read("run").without_labels()
+    assert kept.copies and kept.model_copy(update={"copies": ()}) == record
 
 
 @pytest.mark.parametrize("clients", [2, 11])

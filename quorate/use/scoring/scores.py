@@ -113,7 +113,7 @@ def scores(answers: Answers) -> Scores:
     assert accuracy is not None, "there are images"
     return Scores(
         images=len(answers.units),
-        groups=len(answers.units.unique()),
+        groups=len(torch.unique(answers.units)),
         accuracy=accuracy,
         balanced_accuracy=tally.balanced_accuracy,
         auc=tally.auc,
@@ -195,11 +195,9 @@ def _precision_variance(answers: Answers) -> float:
 
 def _influences(y: torch.Tensor, probabilities: torch.Tensor) -> torch.Tensor:
     """The derivative of one label's average precision by the weight of each image."""
-    has, known, ranks = (
-        (y == PRESENT).double(),
-        (y != UNKNOWN).double(),
-        (-probabilities).unique(return_inverse=True)[1],
-    )
+    has = (y == PRESENT).double()
+    known = (y != UNKNOWN).double()
+    ranks: torch.Tensor = torch.unique(-probabilities, return_inverse=True)[1]
     hits, taken = ranks.bincount(has), ranks.bincount(known).cumsum(dim=0).clamp(min=1)
     precisions = hits.cumsum(dim=0) / taken
     # An image also changes the precision of every hit that does not rank above it.
