@@ -86,7 +86,7 @@ def _of_timm(config: Mapping[str, Any], tensors: dict[str, torch.Tensor], side: 
 def _of_transformers(config: Mapping[str, Any], tensors: dict[str, torch.Tensor]) -> Tower:
     import transformers  # noqa: PLC0415
 
-    name = config.get("model_type")
+    name = str(config.get("model_type"))
     if name not in transformers.CONFIG_MAPPING:
         raise ValueError(f"transformers has no model {name!r}, and code that comes with a model is never run")
     kind = transformers.CONFIG_MAPPING[name]

@@ -2,7 +2,7 @@
 
 import json
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import Annotated, Any, Literal, Self
@@ -277,7 +277,7 @@ def _timm_defaults(name: str) -> dict[str, Any]:
 
     with suppress(RuntimeError):  # there is no such tag
         if models.is_model(name) and (found := models.get_pretrained_cfg(name)):
-            return dict(found.to_dict())
+            return asdict(found)
     raise ConfigError(f"timm has no model {name!r}", hint="timm.list_models() has the names, such as resnet50")
 
 
