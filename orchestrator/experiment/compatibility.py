@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 
 from quorate.data.class_names import PUBLISHED
-from quorate.learning.class_texts import NO_TEXT
 from quorate.learning.setting import ImageTower, TextTower
 from quorate.orchestrator.experiment.following import against_all_labels
 from quorate.orchestrator.experiment.opening_rules import against_opening
@@ -28,7 +27,9 @@ def incompatibility(plan: Plan) -> str | None:
 
 def _between_plugins(plan: Plan) -> Iterator[str]:
     if not plan.backbone.has_text and (need := _need_of_text(plan)):
-        yield f"{need[0]}, but {NO_TEXT}; {need[1]}, or use a CLIP such as {PUBLISHED}"
+        cause, cure = need
+        backbone = plan.experiment.model.backbone.name
+        yield f"{cause}, but backbone {backbone} has no text tower; {cure}, or use a CLIP such as {PUBLISHED}"
         return  # the other rules would advise methods that need text too
     for rules in (_objective, _updates, _aggregation, _selection, _images, _simulation):
         yield from rules(plan)

@@ -32,8 +32,6 @@ NEAR = 0.98
 SHORT = 44
 """Characters that fit into every text tower: the bundled one reads 22 tokens, and few tokens have only one letter."""
 
-NO_TEXT = "the backbone has no text tower"
-
 REAL_CLIP = Wording(f"model: {{backbone: {PUBLISHED}}}", datasets=Flag("backbone", PUBLISHED))
 """The line of an experiment that selects a CLIP trained on photographs."""
 
@@ -57,7 +55,8 @@ def _check_without_texts(setting: Setting, method: Method, backbone: Backbone) -
     """Catch a method from outside that needs texts, although its profile does not say so."""
     if len(setting.texts) < 2 or _can_learn(setting, method, backbone, 0, 1):
         return ClassCheck(None, ())
-    error = f"method {setting.experiment.method.name} tells classes apart only by their texts, but {NO_TEXT}"
+    name = setting.experiment.method.name
+    error = f"method {name} tells classes apart only by their texts, but the backbone has no text tower"
     return ClassCheck(ConfigError(error, hint="use method logistic, or a CLIP"), ())
 
 
