@@ -92,6 +92,8 @@ def _images(report: Report, started: StartedEvent, evaluations: Evaluations) -> 
         origins = label_origins(splits.values())
         yield Detail(origins.sentence() if origins else "How they were chosen is not on record.")
         yield from _held_back(report, evaluations)
+        if report.untested and report.untested.owners:
+            yield Detail(f"The run has no test of {listed(list(report.untested.owners), 3)}.")
         if report.cross_validated and report.version:
             yield Detail("They took turns to test, each while it was left out of the training.")
 

@@ -30,14 +30,16 @@ def point(report: Report, later: Attachment | None) -> Iterator[Point]:
     tested = _tested(report, later)
     weakest = sorted((name for name in tested if tested[name][1] < 1), key=lambda name: tested[name][1])[:_WEAKEST]
     found = [f"{name} ({round(tested[name][0] * tested[name][1]):,} of {tested[name][0]:,})" for name in weakest]
-    weak = f"The model is right least often on {listed(found)}." if found else ""
+    test = f"the images of {later.images!r}" if later else "the run's test"
+    weak = [f"The model is right least often on {listed(found)}."] if found else []
     if sum(images for images, _ in tested.values()) == headline.images:
         name = max(tested, key=lambda name: tested[name][0])
         share = percent(tested[name][0] / headline.images)
-        yield Point("Classes:", f"Always answering the most common one ({name}) gives {share}.", weak)
+        more = " ".join([*weak, f"These figures are of {test}."])
+        yield Point("Classes:", f"Always answering the most common one ({name}) gives {share}.", more)
     else:
-        unknown = "The score of always giving one answer is unknown, because not all counts per class were reported."
-        yield Point("Classes:", "", f"{unknown} {weak}".strip())
+        unknown = f"For {test}, the score of always giving one answer is unknown, because counts per class are missing."
+        yield Point("Classes:", "", " ".join([unknown, *weak]))
 
 
 def _tested(report: Report, later: Attachment | None) -> dict[str, tuple[int, float]]:

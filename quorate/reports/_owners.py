@@ -37,7 +37,9 @@ def section(report: Report, evaluations: Evaluations, most: int) -> Section:
     if not (rows and has_scores):
         return Section("owners", "Owners", table=Rows("images", _HEAD, rows) if rows else None)
     title = f"images, and the {measure} of version {report.version} in %"
-    table = Rows(title, (*_HEAD, "zero-shot", measure), [*rows, *_summaries(report)]).without_blank("zero-shot")
+    table = Rows(title, (*_HEAD, "zero-shot", measure), [*rows, *_summaries(report, evaluations)]).without_blank(
+        "zero-shot"
+    )
     note = _INTERVALS + (_ZERO_SHOT if "zero-shot" in table.head else "")
     return Section("owners", "Owners", list(_sentences(report)), table, note=note)
 
@@ -53,12 +55,16 @@ def _counts(evaluations: Evaluations, owner: str) -> Iterator[str]:
     return ("–" if count is None else f"{count:,}" for count in counts)
 
 
-def _summaries(report: Report) -> list[Row]:
+def _summaries(report: Report, evaluations: Evaluations) -> list[Row]:
     scores = owner_scores(report)
     pairs = {"mean": scores.change(), "worst": scores.change(min)} if len(scores.final) > 1 else {}
+    rows: list[Row] = [(name, "", "", "", *percents(*pair)) for name, pair in pairs.items()]
     if scores.tail is not None:
-        pairs["rare classes"] = scores.zero_shot_tail, scores.tail
-    return [(name, "", "", "", *percents(*pair)) for name, pair in pairs.items()]
+        reported = evaluations.facts.get(report.version, {}).values()
+        images = sum(max(0, own.get("tail_examples", 0)) for own in reported if "tail" in own)
+        count = f"{images:,.0f}" if 0 < images <= _LARGEST_COUNT else "–"
+        rows.append(("rare classes", "", "", count, *percents(scores.zero_shot_tail, scores.tail)))
+    return rows
 
 
 def _sentences(report: Report) -> Iterator[str]:

@@ -26,6 +26,10 @@ _ONLY_MASKS = (
     "The owners' numbers were encrypted, so the coordinator could read only their total. That can still show whether "
     "an image was used, and its label."
 )
+_COMPARISON = (
+    "Comparing totals, such as those of runs with and without an owner, can reveal that owner's numbers. Scores were "
+    "not encrypted."
+)
 _MEANING_OF_MASKS = "Masked means encrypted, so that the coordinator can read only a total over several owners."
 _NO_GUARANTEE = (
     "An update can reveal something about the images it was trained on, and so can the model. It comes with no "
@@ -81,7 +85,7 @@ def _hidden_by(report: Report, started: StartedEvent) -> Iterator[str]:
         yield f"Added noise limits what the model reveals (differential privacy{spent})."
     if is_masked and not (has_noise or started.has_split_numbers or started.has_coarse_numbers):
         yield _ONLY_MASKS
-        yield Detail("Scores were not encrypted.")
+        yield Detail(_COMPARISON)
     elif promise := started.protection_in_words(with_budget=not report.privacy):
         yield sentence(promise)
         yield from [Detail(_MEANING_OF_MASKS)] if is_masked else []

@@ -321,6 +321,8 @@ def about_seen(evaluation: AnyEvaluation, subject: str, part: str) -> str:
     """Which of the images a model has learned from. part: what shows the scores without them."""
     subject += " or a later version" if _is_version_0(evaluation) else ""
     seen = evaluation.seen
+    if evaluation.is_vouched_for and not (seen and (seen.is_complete or seen.images or seen.same_group)):
+        return "Quorate could not check the statement that these images are unseen."
     if seen is None:
         return (
             f"{subject} may have been trained on some of these images: the list of its training images is not here. "

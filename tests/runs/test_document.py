@@ -105,8 +105,8 @@ def test_where_the_training_images_are_unknown_only_the_user_can_let_a_result_le
     assert not leads(reported()) and "may have seen them" in reported("-v")
     assert "may have learned" in " ".join(evaluated("r", "later").stdout.split())
     vouched = " ".join(evaluated("r", "later", "--attach", "--unseen").stdout.split())
-    assert "user states" in vouched and "may have learned" not in vouched
-    assert leads(reported()) and "could not check" in reported()
+    assert "user states" in vouched and "may have" not in vouched
+    assert leads(reported()) and "could not check" in reported() and "the images of 'later'" in reported("-v")
 
 
 def test_a_result_does_not_lead_for_another_model():

@@ -11,10 +11,12 @@ from rich.console import Console
 from quorate.orchestrator.outcome import summary
 from quorate.reports import as_markdown, next_steps, run_document, run_screen
 from quorate.reports.html.file import notebook_text
+from quorate.reports.html.page import render
 from quorate.reports.html.templates import template
 from quorate.reports.screen import HEIGHT
 from quorate.schemas.scores.class_scores import ClassScores
 from quorate.use.export import model_card
+from tests.support import page_data
 from tests.support.card_data import event, told
 
 JARGON = re.compile(
@@ -118,7 +120,7 @@ def test_sites_that_keep_their_counts_get_none():
 @pytest.mark.parametrize(
     ("experiment", "facts"),
     [
-        (MASKS, ["encrypted", "can still show"]),
+        (MASKS, ["encrypted", "can still show", "with and without an owner"]),
         (NOISE, ["noise", "epsilon 8"]),
         ({"sites": SITES}, ["Nothing hid"]),
     ],
@@ -140,7 +142,7 @@ def test_it_says_what_the_most_common_class_alone_would_score_and_which_classes_
     report = report_of(events).model_copy(update={"classes": classes})
     point = run_document.of_run(report, events).points[0]
     assert "cat" in point.gist and "75.0 %" in point.gist
-    assert "dog (2 of 6)" in point.more and "cat" not in point.more
+    assert "dog (2 of 6)" in point.more and "cat" not in point.more and "run's test" in point.more
     classes[0] = ClassScores(name="cat", images=9, recall=1.0)  # a site has kept its classes back
     said = run_document.of_run(report.model_copy(update={"classes": classes}), events).points[0].text
     assert "unknown" in said and "%" not in said
@@ -192,4 +194,23 @@ def test_it_gives_the_gain_of_joining_over_all_test_images_beside_the_mean_over_
         return event("evaluated", site, 1, accuracy=0.9, comparisons={"own_images": own}, **facts)
 
     said = answers(journal(MASKS, scored("east", 300, 0.9), scored("west", 100, 0.5), images=0))["Did joining help?"]
-    assert all(fact in said for fact in ("+20.0 ±", "400 images", "80.0 %", "90.0 %", "+10.0 points"))
+    assert all(fact in said for fact in ("+20.0 ±", "joint model", "400 images", "80.0 %", "90.0 %", "+10.0 points"))
+
+
+def test_it_names_the_owner_without_a_test_and_counts_the_images_of_rare_classes():
+    splits = dict.fromkeys(SITES, SPLIT) | {"west": SPLIT | {"test": 0}}
+    scores = [event("evaluated", site, 1, accuracy=0.5, examples=6, tail=0.5, tail_examples=2) for site in SITES[:3]]
+    events = journal(MASKS, *scores, images=0, clients=splits)
+    assert "no test of west" in answers(events)["Images:"]
+    (table,) = (section.table for section in document_of(events).sections if section.key == "owners")
+    assert table.rows[-1][table.head.index("test")] == "6"
+
+
+@pytest.mark.parametrize(
+    ("experiment", "fact"),
+    [(MASKS, "by their images"), (MASKS | {"method": {"name": "fedavg"}}, "every update the same weight")],
+)
+def test_the_page_does_not_call_the_equal_weights_of_masked_updates_unfair(experiment, fact, monkeypatch):
+    monkeypatch.setattr("quorate.reports.html.page.charts", lambda _: {})
+    page = render(page_data.told(journal(experiment)))
+    assert fact in page and "fair run" not in page

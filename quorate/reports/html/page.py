@@ -50,13 +50,17 @@ def render(data: PageData, pictures: Sequence[Picture] = (), attached: Attached 
     plots = {name: Markup(svg) for name, svg in charts(data).items()}  # safe: matplotlib escapes names
     if report and (report.headline.unstated == "near_copies" or run_document.has_only_untrained_scores(report)):
         plots = {name: svg for name, svg in plots.items() if name not in ("accuracy", "accuracy_of_owners")}
+    profile = profile_of(experiment.get("method", {}).get("name", ""))
+    masks = experiment.get("secure_aggregation") or {}
     return template("run.html").render(
         document=document,
         standing=_standing(data.timeline),
         data=data,
         timeline=data.timeline,
         experiment=experiment,
-        is_fitted_to_validation=profile_of(experiment.get("method", {}).get("name", "")).sums_validation_images,
+        is_fitted_to_validation=profile.sums_validation_images,
+        is_summed=profile.sends_sums,
+        has_equal_weights=bool(masks) and not (masks.get("running_sum") or experiment.get("privacy")),
         charts=plots,
         named=NAMED,
         partial=listed([str(version) for version in data.left_out]),
