@@ -95,7 +95,11 @@ def _crowd(likeness: Matrix, labels: Indices) -> Matrix:
 
 
 def _pairs(likeness: Matrix, labels: Indices) -> Indices:
-    """The places of each two images that are near copies: (pairs, 2)."""
+    """The places of each two images that are near copies: (pairs, 2).
+
+    Look-alikes, such as handwritten digits, can chain a whole class together. A fold would then lack that class. So the
+    limits for series hold only if their sets are smaller than a crowd, and no set may have over half of its class.
+    """
     crowd = _crowd(likeness, labels)[:, None]
     may_pair = (labels[:, None] == labels) & ~np.eye(len(labels), dtype=np.bool_)
 
@@ -104,6 +108,19 @@ def _pairs(likeness: Matrix, labels: Indices) -> Indices:
         return np.asarray(stands_out & stands_out.T & may_pair)
 
     found = links(NEAR, CLOSER)
+    half_of_class = (labels[:, None] == labels).sum(axis=1) / 2
     if found.any(axis=1).mean() > 0.5:
-        found = links(NEAR_IN_SERIES, CLOSER_IN_SERIES)
-    return np.argwhere(np.triu(found))
+        in_series = links(NEAR_IN_SERIES, CLOSER_IN_SERIES)
+        sizes = _set_sizes(in_series)
+        are_look_alikes = (sizes > half_of_class).any() or (sizes > CROWD).mean() > 0.5
+        found = found if are_look_alikes else in_series
+    return np.argwhere(np.triu(found) & (_set_sizes(found) <= half_of_class))
+
+
+def _set_sizes(links: Mask) -> Indices:
+    """For each image, how many the links chain it to, with itself."""
+    sets = DisjointSets((str(one), str(other)) for one, other in np.argwhere(np.triu(links)).tolist())
+    _, numbers, sizes = np.unique(
+        [sets.root(str(i)) for i in range(len(links))], return_inverse=True, return_counts=True
+    )
+    return sizes[numbers]

@@ -4,6 +4,8 @@ import json
 from pathlib import Path
 
 import pytest
+from PIL import Image
+from sklearn.datasets import load_digits
 
 import quorate
 from tests.support.label_check import as_at_sites
@@ -38,7 +40,7 @@ def test_the_run_fails_with_the_owners_and_the_labels_and_passes_its_audit(has_f
         run("logistic")
     assert caught.value.code == "labels_exchanged"
     assert all(name in caught.value.message for name in ("west", "north, south", "amber", "blue"))
-    assert "green" not in caught.value.message
+    assert "green" not in caught.value.message and "evaluate.per_class: false" in str(caught.value)
     assert command("audit", "r").exit_code == 0
     report = json.loads(Path("runs/r/report.json").read_text())
     assert (report["version"] == 0) == has_features and report["trust"]["contradictions"][0]["fewer"] == ["west-0"]
@@ -52,6 +54,18 @@ def test_a_method_with_a_model_for_each_owner_finishes(method):
 
 def test_a_baseline_on_such_data_runs_without_scores_per_class():
     assert run("fedavg", per_class=False).details.status == "finished"
+
+
+def test_an_owner_whose_digits_are_turned_stops_nothing():
+    digits = load_digits()
+
+    def images(start, angle):
+        pictures = (Image.fromarray((15 * pixels).astype("uint8")) for pixels in digits.images[start::5][:250])
+        turned = (picture.resize((32, 32)).rotate(angle).convert("RGB") for picture in pictures)
+        return list(zip(turned, (f"d{digit}" for digit in digits.target[start::5]), strict=False))
+
+    result = quorate.train({"plain": images(0, 0), "turned": images(4, 90)}, backbone="small", verbose=False)
+    assert result.details.status == "finished" and result.details.headline.score.value > 0.7
 
 
 def test_an_owner_that_only_tests_stops_nothing():

@@ -5,7 +5,7 @@ import torch
 
 from quorate.learning.linear.label_transfer import Sample, exchanges
 
-CLASSES = ("cat", "dog", "fox")
+CLASSES = ("cat", "dog", "fox", "owl")
 DIM = 16
 
 
@@ -13,7 +13,7 @@ def owner(seed, counts=(40, 40, 40), *, shift=0.0, centres=None, frames=1):
     """Points around the centres of their classes. shift: the owner's camera. frames: copies of each point."""
     generator = torch.Generator().manual_seed(seed)
     centres = 3 * torch.eye(len(CLASSES), DIM) if centres is None else centres
-    y = torch.arange(len(CLASSES)).repeat_interleave(torch.tensor(counts))
+    y = torch.arange(len(counts)).repeat_interleave(torch.tensor(counts))
     x = 5 + centres[y] + torch.randn(len(y), DIM, generator=generator) + shift * torch.randn(DIM, generator=generator)
     units = torch.arange(len(y)).repeat_interleave(frames)
     return Sample(x[units], y[units], units)
@@ -24,9 +24,21 @@ def named(**samples):
 
 
 def test_an_exchange_is_found_although_each_owner_has_its_own_camera():
-    a, b, c = (owner(seed, shift=3) for seed in range(3))
+    a, b, c = (owner(seed, (40,) * 4, shift=3, centres=5 * torch.eye(4, DIM)) for seed in range(3))
     assert not named(a=a, b=b, c=c)
     assert named(a=a, b=b.exchanged((0, 2)), c=c) == [(("cat", "fox"), ("b",), ("a", "c"))]
+
+
+@pytest.mark.parametrize("counts", [(40, 40), (40, 40, 40), (40, 40, 40, 40)])
+def test_a_change_of_the_images_that_reverses_one_pair_and_blurs_the_others_is_no_exchange(counts):
+    usual = 3 * torch.eye(4, DIM)
+    changed = 0.4 * usual[[1, 0, 2, 3]] + 3 * torch.eye(DIM)[4:8]
+    assert not named(a=owner(0, counts, centres=usual), b=owner(1, counts, centres=changed))
+
+
+def test_an_exchange_of_the_only_two_classes_is_found_if_the_images_are_alike():
+    a, b, c = (owner(seed, (40, 40)) for seed in range(3))
+    assert named(a=a, b=b.exchanged((0, 1)), c=c) == [(("cat", "dog"), ("b",), ("a", "c"))]
 
 
 def test_the_largest_owner_is_named_although_the_others_look_wrong_beside_it():

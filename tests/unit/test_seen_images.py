@@ -6,6 +6,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 from PIL import Image
+from sklearn.datasets import load_digits
 
 from quorate.data.image_copies import with_copies
 from quorate.data.images import Images
@@ -197,3 +198,15 @@ def test_with_privacy_the_side_of_an_image_depends_only_on_its_hash_and_the_secr
     film(tmp_path / "images", range(8, 12))
     after = split(splitter)
     assert all(after[path] == before[path] for path in list(scenes)[1::2])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [250, 500])
+def test_handwritten_digits_are_not_chained_into_sets_as_large_as_their_classes(count, tmp_path):
+    digits = load_digits()
+    for number, (pixels, digit) in enumerate(zip(digits.images[:count], digits.target, strict=False)):
+        (folder := tmp_path / "images" / f"d{digit}").mkdir(parents=True, exist_ok=True)
+        Image.fromarray((15 * pixels).astype(np.uint8)).resize((32, 32)).save(folder / f"{number}.png")
+    images = with_copies(read_images(Data(params={"root": str(tmp_path / "images")}), tmp_path), tmp_path)
+    sizes = np.unique(with_near_copies(images, tmp_path, {}).copies, return_counts=True)[1]
+    assert sizes.max() <= images.class_counts().max() / 2 and len(sizes) > count / 3

@@ -22,7 +22,7 @@ def exchanged_labels(inputs: TaskInputs, owners: dict[str, Owner]) -> tuple[Cont
     method = inputs.method
     has_one_model = method.traits.trains and not (method.has_personal_models or method.traits.groups)
     has_classes = experiment.objective == "single_label" and len(inputs.setting.classes) <= MOST_CLASSES
-    is_asked = has_one_model and has_classes and experiment.evaluate.per_class
+    is_asked = has_one_model and has_classes and experiment.evaluate.per_class and not experiment.privacy
     if inputs.task.base or inputs.resources.site or len(owners) < 2 or not is_asked:
         return ()
     most = max(FEWEST_OF_OWNER, MOST_IMAGES // len(owners))

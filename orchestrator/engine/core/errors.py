@@ -124,7 +124,10 @@ def _outcomes(row: LedgerEntry) -> str:
 
 def exchange_error(found: Sequence[Contradiction]) -> LabelsExchanged:
     """Return the error that names the owners and the labels."""
-    hint = "compare a few of these images and correct the labels; if both sides are right, use the method licfl"
+    hint = (
+        "compare a few of these images and correct the labels; if both sides are right, use the method licfl, or set "
+        "evaluate.per_class: false"
+    )
     return LabelsExchanged("; ".join(map(_exchange, found[:_MOST_EXCHANGED])), hint=hint)
 
 

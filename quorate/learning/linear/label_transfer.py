@@ -2,7 +2,11 @@
 
 A joint model cannot show that, because it learns each owner's own labels if their images look different. So each
 owner's images are ranked by a linear discriminant that has never seen them. It is fitted within owners, and judged by
-its AUC, so neither another camera nor another mix of classes turns the ranking around. An exchange does.
+its AUC, so neither an offset nor another mix of classes turns the ranking around. An exchange does.
+
+So can a larger change of the images, such as a rotation. A reversed pair therefore counts only if the owner's two
+classes lie where the others' do, or if all its other classes are ranked well. It is better to miss an exchange than to
+stop an honest run.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -22,6 +26,12 @@ RISK = 0.001
 
 FEWEST = 5
 """The independent images that an owner needs of both classes, and some other owner too."""
+
+IN_PLACE = 0.5
+"""A class lies where another does if their means are closer than this share of the distance within the pair."""
+
+WELL, OTHER_CLASSES = 0.9, 2
+"""The AUC that each pair needs, and the classes needed beside the two. Honest, rotated digits have reached 0.84."""
 
 BLOCKS = 10
 """More owners are left out in so many blocks, so the time is linear in their number."""
@@ -83,10 +93,45 @@ def _reversed(samples: Mapping[str, Sample], classes: int) -> Iterator[tuple[flo
     tests = float(having[having > 1].sum())
     for block, weights in zip(blocks, _discriminants(samples, blocks, classes), strict=True) if tests else ():
         is_known = having > _owners_with_both(map(samples.__getitem__, block), classes)
+        others = [own for name, own in samples.items() if name not in block]
         for name in block:
             for auc, by_chance, pair in _rankings(samples[name], weights, is_known):
                 if auc <= REVERSED and by_chance * tests < RISK:
-                    yield auc, name, pair
+                    undone = samples[name].exchanged(pair)
+                    if _is_in_place(undone, others, pair) or _is_ranked_well(undone, weights, is_known):
+                        yield auc, name, pair
+
+
+def _is_in_place(sample: Sample, others: list[Sample], pair: Pair) -> bool:
+    """Whether the means of both classes are near those at the other owners."""
+
+    def means(owners: list[Sample]) -> torch.Tensor:
+        rows = (torch.cat([own.x[own.y == label] for own in owners]) for label in pair)
+        return torch.stack([functional.normalize(own.float()).mean(dim=0) for own in rows])
+
+    theirs = means(others)
+    return bool((means([sample]) - theirs).norm(dim=1).max() < IN_PLACE * torch.dist(theirs[0], theirs[1]))
+
+
+def _is_ranked_well(sample: Sample, weights: torch.Tensor, is_known: torch.Tensor) -> bool:
+    """Whether the discriminant tells all of the owner's classes apart, and these are enough to show that."""
+    pairs = _testable(sample, is_known).nonzero().tolist()
+    scores = functional.normalize(sample.x.double()) @ weights
+    aucs = [_auc(scores, sample.y, pair) for pair in pairs]
+    has_others = len({label for pair in pairs for label in pair}) >= 2 + OTHER_CLASSES
+    return has_others and min(aucs) >= WELL
+
+
+def _testable(sample: Sample, is_known: torch.Tensor) -> torch.Tensor:
+    """Those of the known pairs of which the owner has enough images."""
+    sizes = sample.sizes(len(is_known))
+    return is_known & (torch.minimum(sizes, sizes[:, None]) >= FEWEST)
+
+
+def _auc(scores: torch.Tensor, y: torch.Tensor, pair: Pair) -> float:
+    one, other = pair
+    margins = scores[:, one] - scores[:, other]
+    return float((margins[y == one, None] - margins[y == other]).sign().mean()) / 2 + 0.5
 
 
 def _owners_with_both(samples: Iterable[Sample], classes: int) -> torch.Tensor:
@@ -103,10 +148,8 @@ def _rankings(sample: Sample, weights: torch.Tensor, is_known: torch.Tensor) -> 
     scores = functional.normalize(sample.x.double()) @ weights
     means = scores.new_zeros(classes, classes).index_add(0, y, scores) / y.bincount(minlength=classes)[:, None]
     lead = means.diagonal()[:, None] - means
-    is_suspect = is_known & (torch.minimum(sizes, sizes[:, None]) >= FEWEST) & (lead + lead.T < 0)
-    for one, other in is_suspect.nonzero().tolist():
-        margins = scores[:, one] - scores[:, other]
-        auc = float((margins[y == one, None] - margins[y == other]).sign().mean()) / 2 + 0.5
+    for one, other in (_testable(sample, is_known) & (lead + lead.T < 0)).nonzero().tolist():
+        auc = _auc(scores, y, (one, other))
         m, n = sizes[[one, other]].tolist()
         yield auc, NormalDist(0.5, ((m + n + 1) / (12 * m * n)) ** 0.5).cdf(auc), (one, other)  # Mann and Whitney
 
