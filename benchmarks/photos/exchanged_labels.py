@@ -1,6 +1,6 @@
 """How often a simulation notices that an owner has exchanged two labels: see docs/reference/measurements.md.
 
-The limits of the check were chosen with `small` on blood-cells, cracks and trashnet.
+The limits of the check were chosen with `small` on rotated digits, blood-cells, cracks and trashnet.
 """
 
 from collections.abc import Iterator

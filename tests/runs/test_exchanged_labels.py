@@ -1,7 +1,9 @@
 """A run fails if its one model has learned from owners that have exchanged two labels."""
 
 import json
+from operator import eq
 from pathlib import Path
+from statistics import fmean
 
 import pytest
 from PIL import Image
@@ -56,7 +58,7 @@ def test_a_baseline_on_such_data_runs_without_scores_per_class():
     assert run("fedavg", per_class=False).details.status == "finished"
 
 
-def test_an_owner_whose_digits_are_turned_stops_nothing():
+def test_an_owner_whose_digits_are_turned_stops_nothing_and_the_score_holds_on_other_digits():
     digits = load_digits()
 
     def images(start, angle):
@@ -64,8 +66,12 @@ def test_an_owner_whose_digits_are_turned_stops_nothing():
         turned = (picture.resize((32, 32)).rotate(angle).convert("RGB") for picture in pictures)
         return list(zip(turned, (f"d{digit}" for digit in digits.target[start::5]), strict=False))
 
-    result = quorate.train({"plain": images(0, 0), "turned": images(4, 90)}, backbone="small", verbose=False)
-    assert result.details.status == "finished" and result.details.headline.score.value > 0.7
+    owners = {"plain": images(0, 0), "turned": images(4, 90)}
+    result = quorate.train(owners, backbone="small", evaluate={"alone": False, "personal": False}, verbose=False)
+    pictures, labels = zip(*images(1, 0), *images(2, 90), strict=True)
+    on_others = fmean(map(eq, result.predict(list(pictures)), labels, strict=True))
+    score = result.details.headline.score
+    assert score.low < on_others < score.high and abs(score.value - on_others) < 0.1
 
 
 def test_an_owner_that_only_tests_stops_nothing():
