@@ -71,7 +71,7 @@ def test_sites_score_the_shared_model_of_a_standardised_run_as_they_would_themse
     asked = {"data": {"params": {"root": paint(Path("images").absolute(), domains=("striped",))}}, "method": "pfedmac"}
     asked |= {"model": {"backbone": TOY, "standardise": True}, "rounds": ROUNDS | {"versions": 3}}
     model = quorate.run(asked, name="model", verbose=False).folder
-    found = ask(model, "--json")
+    found = ask(model, "--json", "--variant", "all")
     for site in ("north", "south"):
         own = quorate.evaluate(quorate.load(model, variant="all", plugins=[TOY]), f"{site}/site.yaml").scores
         assert found["owners"][site]["accuracy"] == pytest.approx(own.accuracy.model_dump())
