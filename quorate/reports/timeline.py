@@ -22,7 +22,6 @@ from quorate.schemas.decisions import Asked, Decision, Expired, Postponed, Resen
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.evaluations import Evaluations, mean
 from quorate.schemas.from_events.measure import measured
-from quorate.schemas.from_events.near_copies import stated
 from quorate.schemas.from_events.timeline import LateUpdate, MissingUpdate, Resending, TimelineRound
 from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import Commit, Event, OpenTask
@@ -64,13 +63,12 @@ class TimelineBuilder:
         self.start = self.start.with_split_numbers(bool(event.facts.get("split_numbers")))
 
     def rounds(self) -> tuple[TimelineRound, ...]:
-        """All closed rounds, in order."""
-        rounds, (measure, shown) = [], measured(self.evaluations)
-        scored = stated(self.evaluations)
+        """All closed rounds, in order. They are the record of what the owners have reported, inflated or not."""
+        rounds, (measure, shown) = [], measured(self.evaluations, as_reported=True)
         for version, facts in self.closed.items():
             accuracies = {
-                "accuracy": scored.known_at(version),
-                "mean": mean(scored.at(version).clients.values()),
+                "accuracy": self.evaluations.known_at(version),
+                "mean": mean(self.evaluations.at(version).clients.values()),
                 "left_out": self.evaluations.left_out(version),
                 **{name: mean(facts.get(name, ())) for name in REPORTED},
             }

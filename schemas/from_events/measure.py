@@ -60,16 +60,18 @@ def _means(own: OwnerRanking | Recalls | None) -> HeldOut:
     return HeldOut(**dict(own)) if own else HeldOut(zero_shot=None, final=None)
 
 
-def measured(evaluations: Evaluations, version: int | None = None) -> tuple[Measure, Evaluations]:
+def measured(
+    evaluations: Evaluations, version: int | None = None, *, as_reported: bool = False
+) -> tuple[Measure, Evaluations]:
     """Return the measure at a version, by default the last one evaluated, and the evaluations in that measure.
 
     Unless it is the accuracy, these are a copy to read from. Validation images and rare classes keep their accuracies.
-    They have no scores if near copies forbid them.
+    as_reported: they keep their scores even if near copies inflate them.
     """
     if version is None:
         version = max((at for at in evaluations.facts if evaluations.reported(at, "accuracy")), default=0)
     measure = measure_at(evaluations, version)
-    evaluations = stated(evaluations, version)
+    evaluations = evaluations if as_reported else stated(evaluations, version)
     if measure == "accuracy":
         return measure, evaluations
     shown, facts = copy(evaluations), evaluations.facts

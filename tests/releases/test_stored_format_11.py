@@ -14,7 +14,9 @@ import quorate
 from quorate.api.functions import read
 from quorate.data.image_contents import KEY_LENGTH, content_of
 from quorate.orchestrator.run import continues, stored_experiment
+from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.migrations.private_solvers import EARLIER_SOLVER
 from quorate.schemas.migrations.sums import MASKED_FOLDS
 from tests.support.labelling import rows_of
@@ -92,9 +94,11 @@ def test_an_interrupted_run_ends_as_it_did_then(expected, name, how):
     assert report["encodes"] == 0
     assert split_of(run) == split_of(f"{name}-finished")
     assert "none missing" in command("audit", run)
-    has_near_copies = name in ("0.3", "0.3-logistic")  # on both sides of their splits, so they state no mean
+    has_near_copies = name in ("0.3", "0.3-logistic")  # on both sides of their splits, so they state no score
     assert (report["headline"].get("unstated") == "near_copies") == has_near_copies
-    assert_says(report["accuracy"], then["accuracy"] | ({"mean": None, "worst": None} if has_near_copies else {}))
+    reported = Evaluations(read_journal(Path("runs", run))).report(4).model_dump(mode="json")
+    assert_says(reported if has_near_copies else report["accuracy"], then["accuracy"])
+    assert not has_near_copies or not any([report["accuracy"]["mean"], *report["accuracy"]["final"].values()])
     resumed, finished = (load_file(f"runs/{one}/adapter.safetensors") for one in (run, f"{name}-finished"))
     candidates = [tensors.pop("solver.candidates", None) for tensors in (resumed, finished)]
     torch.testing.assert_close(resumed, finished, rtol=1e-3, atol=1e-4)

@@ -1,7 +1,6 @@
 """A run and `evaluate` give the same figures and intervals for the same predictions."""
 
 import csv
-import json
 import re
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from PIL import Image
 
 import quorate
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.reports.timeline_text import COLUMNS
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.ranking import classes_at
 from quorate.schemas.scores._doubt import Confidence
@@ -112,4 +112,4 @@ def test_a_run_with_too_many_near_copies_states_no_score_anywhere(objective, mon
     assert [row["accuracy"] for row in result.clients] == [None] * 3
     report = command("report", "r", "--verbose").output
     assert "near copy" in report and not re.search(r"\d+(\.\d)?(-| to )\d+(\.\d)?\)", report)
-    assert not any(own["accuracy"] for own in json.loads(command("report", "r", "--json").stdout)["rounds"])
+    assert len(re.search(r"(?m)^ +3 +\d.*", report)[0].split()) == len(COLUMNS) - 1  # the last version has no mean
