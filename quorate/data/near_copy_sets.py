@@ -5,7 +5,7 @@ around it. So pictures that all resemble each other, as X-rays do, are none. Nei
 video, which are a crowd themselves. After the training, `_near_copies` therefore searches for what has remained.
 """
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -35,11 +35,14 @@ LENGTH = 2048
 Matrix = npt.NDArray[np.float32]
 
 
-def with_near_copies(images: Images, cache: Path, sides: Mapping[str, Hashable]) -> Images:
+def with_near_copies(
+    images: Images, cache: Path, sides: Mapping[str, Hashable], sources: Sequence[Hashable] = ()
+) -> Images:
     """Return images that come `with_copies`, with one key in `copies` for each set of near copies.
 
     Images with a group are left alone: a few chance likenesses would chain all patients together.
     sides: by content, where an earlier run had an image. Two that it has parted are not joined, so they stay there.
+    sources: where each image comes from, if only those of one source are joined.
     """
     compared = _compared(images)
     if len(compared) <= CROWD:
@@ -51,7 +54,8 @@ def with_near_copies(images: Images, cache: Path, sides: Mapping[str, Hashable])
         outlines = thumbnails.outlines({images.contents[i]: files[i] for i in block})
         grey = b"".join(outlines.get(images.contents[i], bytes(_OUTLINE_SIDE**2)) for i in block)
         for one, other in block[_pairs(_likeness(grey), images.labels[block])].tolist():
-            if len({sides.get(images.contents[i]) for i in (one, other)} - {None}) < 2:
+            are_parted = len({sides.get(images.contents[i]) for i in (one, other)} - {None}) > 1
+            if not are_parted and (not sources or sources[one] == sources[other]):
                 sets.join(images.copies[one], images.copies[other])
     return replace(images, copies=tuple(map(sets.root, images.copies)))
 

@@ -172,6 +172,15 @@ def test_a_chosen_image_trains_and_its_near_copy_leaves_the_test(tmp_path):
     assert owners.not_tested == 24 == splitter.first_owners(images).not_tested
 
 
+def test_a_given_split_keeps_the_test_images_that_only_another_domain_has_look_alikes_of(tmp_path):
+    film(tmp_path / "images/train", range(8), frames=range(4))
+    film(tmp_path / "images/test", range(8), frames=[4])
+    splitter = Splitter(Data(params={"root": str(tmp_path / "images")}), 0)
+    images = read_images(splitter.data, tmp_path)
+    apart = replace(images, domains=tuple("east" if part == "test" else "west" for part in images.parts))
+    assert [splitter.first_owners(splitter.with_copies(own, tmp_path)).not_tested for own in (images, apart)] == [8, 0]
+
+
 def test_the_near_copies_in_a_table_of_labels_share_a_fold(tmp_path):
     scenes = film(tmp_path / "images", range(16))
     splitter = Splitter(Data(params={"root": str(tmp_path / "images")}), 0, uses_all_labels=True)

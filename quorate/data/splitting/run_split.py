@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import zip_longest
 from pathlib import Path
 from typing import Self
 
@@ -89,17 +90,17 @@ class Splitter:
         """The images with the copies that stay in one part.
 
         Near copies cannot move in a given split, or in a table of `quorate label`. There they only share a fold, or
-        leave the test, so a false one costs no training image. With privacy they do not count, because whether two are
-        near copies depends on all the others.
+        leave the test, so a false one costs no training image. It still biases the test, so they must be of one domain
+        and client. With privacy they do not count, because whether two are near copies depends on all the others.
         """
         images = with_copies(images, cache)
         if self.independent:
             return images
-        joined = with_near_copies(images, cache, _sides_in(earlier) if earlier else {})
-        has_fixed_sides = self._is_fixed(images) or TEST in images.selection or not images.may_test.all()
-        if has_fixed_sides and joined.copies != images.copies:
-            return replace(images, near_copies=joined.copies)
-        return joined
+        sides = _sides_in(earlier) if earlier else {}
+        if not (self._is_fixed(images) or TEST in images.selection or not images.may_test.all()):
+            return with_near_copies(images, cache, sides)
+        near = with_near_copies(images, cache, sides, list(zip_longest(images.domains, images.clients))).copies
+        return images if near == images.copies else replace(images, near_copies=near)
 
     def decide(
         self, images: Images, earlier: Sequence[SplitRecord] = (), namesake: SplitRecord | None = None
