@@ -15,6 +15,7 @@ from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import with_copies
 from quorate.data.images import Images
 from quorate.data.near_copy_sets import with_near_copies
+from quorate.data.reading.part_names import part_named
 from quorate.data.selection import TEST
 from quorate.data.splitting.drawn_tests import drawn_files, with_drawn_tests
 from quorate.data.splitting.fold_records import drawn_folds, with_folds, with_more_training
@@ -99,7 +100,7 @@ class Splitter:
         sides = _sides_in(earlier) if earlier else {}
         if not (self._is_fixed(images) or TEST in images.selection or not images.may_test.all()):
             return with_near_copies(images, cache, sides)
-        near = with_near_copies(images, cache, sides, list(zip_longest(images.domains, images.clients))).copies
+        near = with_near_copies(images, cache, sides, _sources(images)).copies
         return images if near == images.copies else replace(images, near_copies=near)
 
     def decide(
@@ -194,6 +195,12 @@ class Splitter:
     def _private(self, owner: Owner) -> Owner:
         owner = without_learned_tests(owner, by_patient=self.by_patient)
         return replace(owner, parts=owner.parts.without_val()) if self.uses_all_labels else owner
+
+
+def _sources(images: Images) -> list[tuple[str, str | None]]:
+    """The domain and the client of each image. A folder such as `test` is no domain."""
+    domains = {name: "" if part_named(name) else name for name in set(images.domains)}
+    return list(zip_longest(map(domains.__getitem__, images.domains), images.clients))
 
 
 def _sides_in(record: SplitRecord) -> dict[str, str | int]:
