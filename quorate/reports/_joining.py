@@ -52,7 +52,7 @@ def in_plain_words(report: Report) -> Iterator[str]:
     yield f"{_answer(gain)} {main.words} ({_gain(gain, ' points against training alone')}{chance})."
     whose = "the joint model" if report.scored_with == "joint" else "the owners' models of the run"
     yield Detail(f"The first gain is that of {whose}, as a mean over the owners in percentage points.")
-    yield Detail("After ± is the range that chance leaves open.")
+    yield Detail("The second figure (±) is the range that chance leaves open.")
     yield from map(Detail, _over_all_images(report.benefit))
     for topic, mean in others:
         if topic.key == "other_owners" or _answer(mean) != _answer(gain):
