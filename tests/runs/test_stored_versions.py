@@ -38,7 +38,7 @@ def predicted(*words: str):
 def test_a_version_of_an_unfinished_run_is_the_result_of_a_run_that_ends_there(folder):
     stopped(asked(20), folder, 13)
     assert predicted("r")["version"] == 13 and not Path("runs").exists()
-    assert predicted("r", "--version", "7").startswith("version 7 of run r is not stored (there are: 0, 10, ")
+    assert predicted("r", "--version", "7").startswith("version 7 of run r is not stored (there are: 0, 5, 10, ")
     assert "has no best version" in predicted("r", "--best")
     short = quorate.run(asked(10), name="short", verbose=False)
     assert predicted("r", "--version", "10")["sha256"] == predicted("r@10")["sha256"] == short.details.adapter_sha256
