@@ -40,7 +40,8 @@ def mean_auc_at(evaluations: Evaluations, version: int) -> tuple[Estimate, float
     before = [owner.zero_shot for owner in owners.values() if owner.zero_shot is not None]
     zero_shot = fmean(before) if len(before) == len(owners) else None
     value = sum(share * own.final for share, own in zip(_shares(evaluations, owners), owners.values(), strict=True))
-    units = sum(effective_size(evaluations.examples.get(o, 0), evaluations.grouped_pairs(version, o)) for o in owners)
+    images = sum(evaluations.examples.get(owner, 0) for owner in owners)
+    units = effective_size(images, sum(evaluations.grouped_pairs(version, owner) for owner in owners))
     return tally.auc_around(value, units), zero_shot
 
 

@@ -21,8 +21,10 @@ def retrieval_at(evaluations: Evaluations, version: int) -> RetrievalScores | No
             units[name] = effective_size(found[name].images, evaluations.grouped_pairs(version, name))
     each = {name: mean_recalls([found[name]], [units[name]]) for name in found}
     owners = [name for name in found if name in evaluations.clients]
+    images = sum(found[name].images for name in owners)
+    pairs = sum(evaluations.grouped_pairs(version, name) for name in owners)
     return RetrievalScores(
-        pooled=_pooled(evaluations, version, sum(found[o].images for o in owners), sum(units[o] for o in owners)),
+        pooled=_pooled(evaluations, version, images, effective_size(images, pairs)),
         within_owners=mean_recalls([found[name] for name in owners], [units[name] for name in owners]),
         owners={name: each[name] for name in owners},
         held_out={name: own for name, own in each.items() if name in evaluations.held_out},

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from PIL import Image
 
 import quorate
 from quorate.cli.app import quorate as cli
@@ -33,6 +34,8 @@ def rows(tmp_path_factory):
     found = list(csv.DictReader(draw_scenes(folder, 144).read_text(encoding="utf-8").splitlines()))
     found = [row | {"scene": f"{n % 12}-{n // 24}"} for n, row in enumerate(found)]
     (folder / "images.csv").unlink()
+    with Image.open(folder / "103.png") as image:  # another owner has this picture too, which only `evaluate` can see
+        image.rotate(180).save(folder / "103.png")
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
         patch.setenv("QUORATE_CACHE", str(folder / "cache"))
