@@ -22,6 +22,8 @@ from safetensors.torch import load_file
 import quorate
 from quorate.data.encoding.features import Features
 from quorate.models.open_clip import OpenClip
+from quorate.orchestrator.storage.journal import read_journal
+from quorate.schemas.from_events.evaluations import Evaluations
 from tests.support.objectives import command
 
 
@@ -65,7 +67,8 @@ def test_an_interrupted_run_ends_as_in_its_release() -> None:
     command("run", "--resume", "interrupted")
     found, then = quorate.load("interrupted"), quorate.load("finished")
     assert (found.details.ledger, found.details.encodes) == (then.details.ledger, 0)
-    assert found.details.accuracy.final == then.details.accuracy.final
+    reported = Evaluations(read_journal(Path("runs/interrupted"))).report(4)
+    assert reported.final == then.details.accuracy.final
     assert then.details.trust.has_too_many_near_copies and found.accuracy is None
     tensors = load_file(found.adapter_file)
     for name, tensor in load_file(then.adapter_file).items():

@@ -93,6 +93,7 @@ def test_every_format_gets_the_answer_of_predict_as_a_body_and_as_a_form(client,
 def test_answers_have_the_bits_of_predict_also_when_requests_share_a_batch(model, mini, tmp_path, monkeypatch):
     variant = model.partition(" in ")[2]
     monkeypatch.setattr("quorate.compute.device.has_fast_bf16", lambda _: variant != "int8")
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))  # for int8, `predict` would take features in bf16
     params = {"model": "mini", "weights": str(mini), "quick_gelu": False}
     backbone = {
         "name": "open_clip",
