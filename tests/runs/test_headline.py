@@ -68,12 +68,11 @@ def test_a_run_and_evaluate_have_the_same_headline(objective, measure, owners, p
     assert result.details.best.score == measure.lower()
 
 
-def test_the_auc_of_a_run_has_the_wider_interval_if_the_images_of_a_patient_have_different_labels():
-    """Owners do not say how the images without a label fall into groups, so the run assumes the worst."""
+def test_the_auc_of_a_run_has_the_interval_of_evaluate_if_the_images_of_a_patient_have_different_labels():
     result, evaluation = trained("multi_label", OWNERS, per_patient=3)
     of_run, of_evaluate = result.headline.score, evaluation.headline.score
-    assert of_run.value == pytest.approx(of_evaluate.value, abs=result.details.scores.auc_error + 1e-9)
-    assert of_run.low < of_evaluate.low < of_evaluate.high < of_run.high
+    rounding = 5e-5  # `evaluate` counts as one owner does, who keeps four digits
+    assert dict(of_run) == pytest.approx(dict(of_evaluate), abs=result.details.scores.auc_error + rounding)
 
 
 def test_the_validation_score_of_the_best_version_is_over_all_validation_images():

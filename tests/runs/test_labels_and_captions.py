@@ -69,9 +69,10 @@ def test_predictions_have_the_recall_that_the_run_reports(results, table):
     assert max(map(len, found[: len(FILES)])) > 1
 
 
-@pytest.mark.parametrize(("objective", "score"), [("multi_label", "mAP"), ("captions", "120 test images")])
+@pytest.mark.parametrize(("objective", "score"), [("multi_label", "mAP"), ("captions", "{} test images")])
 def test_reports_name_the_scores(results, objective, score):
     result = results[objective, "fedclip"]
+    score = score.format(120 - result.details.trust.left_out)  # some scenes look like one in the training
     for text in (command("report", result.name), result.report().read_text(encoding="utf-8")):
         assert score in " ".join(text.split()) and "confusion matrix" not in text
         assert ("AUC" if score == "mAP" else "mean recall") in text

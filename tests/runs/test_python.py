@@ -226,7 +226,7 @@ def test_an_open_image_of_any_depth_is_seen_like_its_file(scale: float, kind: st
 
 def test_a_notebook_shows_no_markup_of_others() -> None:
     shown = quorate.run(experiment(), verbose=False)._repr_html_()
-    questions, owners, classes = shown.split("<table")[1:]
+    classes, questions, owners = shown.split("<table")[1:]
     assert questions.count("<tr>") == classes.count("<tr>") == 3 + 1  # each table has a head
     assert all(f">{owner}" in owners for owner in ("flat", "noisy", "striped"))
     assert "<td>&lt;b&gt;x&lt;/b&gt;</td>" in html.table([{"client": "<b>x</b>"}], ["client"])

@@ -118,7 +118,7 @@ def test_the_commands_work_from_init_to_an_export_and_none_shows_zero_shot():
         answer = client.post("/predict", content=Path("images", SITES[0], "blue/000.png").read_bytes())
     assert answer.json()["top"][0]["class"] == "blue"
     refused = command("search", "first", "images", "a red one")
-    assert refused.exit_code == 2 and "no text tower" in " ".join(refused.output.split())
+    assert isinstance(refused.exception, ConfigError) and "no text tower" in str(refused.exception)
 
 
 @pytest.mark.slow
