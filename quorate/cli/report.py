@@ -133,7 +133,7 @@ def _print(timeline: RunTimeline, version: int | None, as_json: bool) -> None:
 
 def _round(timeline: RunTimeline, version: int) -> TimelineRound:
     """The round of one version. Raises ConfigError if there is none."""
-    rounds: dict[int, TimelineRound] = {r.version: r for r in (*timeline.rounds, timeline.open) if r is not None}
+    rounds = {r.version: r for r in (*timeline.shown_rounds, timeline.open) if r is not None}
     if version not in rounds:
         hint = f"it has versions 1 to {max(rounds)}" if rounds else "it has no version yet"
         raise ConfigError(f"run {timeline.run} has no version {version}", hint=hint)

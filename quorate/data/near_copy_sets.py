@@ -42,7 +42,7 @@ def with_near_copies(
 
     Images with a group are left alone: a few chance likenesses would chain all patients together.
     sides: by content, where an earlier run had an image. Two that it has parted are not joined, so they stay there.
-    sources: where each image comes from, if only those of one source are joined.
+    sources: where each image comes from, if only those of one source are joined. None goes with every source.
     """
     compared = _compared(images)
     if len(compared) <= CROWD:
@@ -55,7 +55,8 @@ def with_near_copies(
         grey = b"".join(outlines.get(images.contents[i], bytes(_OUTLINE_SIDE**2)) for i in block)
         for one, other in block[_pairs(_likeness(grey), images.labels[block])].tolist():
             are_parted = len({sides.get(images.contents[i]) for i in (one, other)} - {None}) > 1
-            if not are_parted and (not sources or sources[one] == sources[other]):
+            are_foreign = bool(sources) and len({sources[one], sources[other]} - {None}) > 1
+            if not (are_parted or are_foreign):
                 sets.join(images.copies[one], images.copies[other])
     return replace(images, copies=tuple(map(sets.root, images.copies)))
 
@@ -116,7 +117,7 @@ def _pairs(likeness: Matrix, labels: Indices) -> Indices:
     if found.any(axis=1).mean() > 0.5:
         in_series = links(NEAR_IN_SERIES, CLOSER_IN_SERIES)
         sizes = _set_sizes(in_series)
-        are_look_alikes = (sizes > half_of_class).any() or (sizes > CROWD).mean() > 0.5
+        are_look_alikes = (sizes > np.maximum(1, half_of_class)).any() or (sizes > CROWD).mean() > 0.5
         found = found if are_look_alikes else in_series
     return np.argwhere(np.triu(found) & (_set_sizes(found) <= half_of_class))
 

@@ -74,6 +74,7 @@ def _over_all_images(benefit: Benefit) -> Iterator[str]:
             f"On all {overall.images:,} images of the run's test, training alone gives {percent(overall.alone)}, and "
             f"{model} {percent(overall.joined)} ({gain} points, 95 % interval {low} to {high})."
         )
+        yield "The answers use wider ranges than this one, because they ask several questions of the same images."
 
 
 def _answer(mean: Difference) -> str:

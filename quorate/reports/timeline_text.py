@@ -77,9 +77,8 @@ def print_timeline(timeline: RunTimeline, console: Console) -> None:
     lines = []
     if timeline.rounds or timeline.open:
         lines.append(_headings(timeline.rounds))
-    has_score = not (timeline.report and timeline.report.headline.unstated == "near_copies")
-    for round_ in timeline.rounds:
-        lines += [round_numbers(round_, has_score=has_score), *_fill(round_notes(round_, width), width)]
+    for round_ in timeline.shown_rounds:
+        lines += [round_numbers(round_), *_fill(round_notes(round_, width), width)]
     if timeline.open:
         lines.append(f"{round_numbers(timeline.open)}  ({open_round_status(timeline)})")
         lines += _fill(round_notes(timeline.open, width, is_open=True), width)
@@ -175,17 +174,11 @@ def open_round_status(timeline: RunTimeline) -> str:
     return timeline.status if timeline.status in ("failed", "cancelled") else "open"
 
 
-def round_numbers(round_: TimelineRound, *, has_score: bool = True) -> str:
+def round_numbers(round_: TimelineRound) -> str:
     """The numbers of a version, below the headings."""
     counts = (len(getattr(round_, name)) for name in ROUND_COUNTS)
     waits = (_seconds(round_.quorum_s), _seconds(round_.grace_s))
-    cells = (
-        round_.version,
-        _seconds(round_.at),
-        *counts,
-        *waits,
-        percent(round_.score if has_score else None, unit=""),
-    )
+    cells = (round_.version, _seconds(round_.at), *counts, *waits, percent(round_.score, unit=""))
     return _columns(cells).rstrip(" –")
 
 

@@ -143,6 +143,14 @@ class RunTimeline(Frozen):
     incidents: tuple[str, ...] = Field(default=(), exclude=True, description="what has gone wrong, in words")
 
     @property
+    def shown_rounds(self) -> tuple[TimelineRound, ...]:
+        """The closed rounds for people. They have no test scores if near copies have inflated these."""
+        if not (self.report and self.report.headline.unstated == "near_copies"):
+            return self.rounds
+        none = {"accuracy": {}, "auc": {}, "recall": {}, "mean": None, "mean_auc": None, "mean_recall": None}
+        return tuple(round_.model_copy(update=none) for round_ in self.rounds)
+
+    @property
     def has_ended(self) -> bool:
         """Whether it has finished, has failed or was cancelled."""
         return not self.has_loop and self.status != "unfinished"

@@ -113,3 +113,7 @@ def test_a_run_with_too_many_near_copies_states_no_score_anywhere(objective, mon
     report = command("report", "r", "--verbose").output
     assert "near copy" in report and not re.search(r"\d+(\.\d)?(-| to )\d+(\.\d)?\)", report)
     assert len(re.search(r"(?m)^ +3 +\d.*", report)[0].split()) == len(COLUMNS) - 1  # the last version has no mean
+    assert " in % " not in command("report", "r", "--version", "3").output
+    page = result.report().read_text(encoding="utf-8")
+    versions = page[page.index('id="versions"') :].partition("</details>")[0]
+    assert "<td" in versions and not re.search(r"\d\s*%", versions)

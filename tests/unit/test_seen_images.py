@@ -219,3 +219,32 @@ def test_handwritten_digits_are_not_chained_into_sets_as_large_as_their_classes(
     images = with_copies(read_images(Data(params={"root": str(tmp_path / "images")}), tmp_path), tmp_path)
     sizes = np.unique(with_near_copies(images, tmp_path, {}).copies, return_counts=True)[1]
     assert sizes.max() <= images.class_counts().max() / 2 and len(sizes) > count / 3
+
+
+def test_a_class_of_one_image_parts_no_video(tmp_path):
+    scenes = film(tmp_path / "images", range(30), frames=[0, 1, 2, 5, 6, 7])
+    (tmp_path / "images/rare").mkdir()
+    Image.fromarray(np.random.default_rng(1).integers(255, size=(64, 64, 3), dtype=np.uint8)).save(
+        tmp_path / "images/rare/only.png"
+    )
+    splitter = Splitter(Data(params={"root": str(tmp_path / "images")}), 0)
+    owners = splitter.first_owners(splitter.with_copies(read_images(splitter.data, tmp_path), tmp_path))
+    places = {
+        (scenes.get(owner.images.paths[i]), part)
+        for owner in owners.clients.values()
+        for part in PARTS
+        for i in getattr(owner.parts, part)
+    }
+    assert len(places) == len({scene for scene, _ in places}) == 31
+
+
+def test_a_central_test_beside_a_given_split_loses_the_frames_of_training_videos(tmp_path):
+    film(tmp_path / "images/train", range(16), frames=range(4))
+    film(tmp_path / "images/test", range(16, 24), frames=range(4))
+    scenes = film(tmp_path / "central", [*range(16), *range(40, 50)], frames=[4])
+    central = {"name": "folder", "params": {"root": str(tmp_path / "central")}}
+    splitter = Splitter(Data(params={"root": str(tmp_path / "images")}, test=central), 0)
+    owners = splitter.first_owners(splitter.with_copies(read_images(splitter.data, tmp_path), tmp_path))
+    (own,) = owners.held_out.values()
+    tested = {scenes[own.images.paths[i]] for i in own.parts.test}
+    assert len(tested) >= 8 and tested <= set(range(40, 50))

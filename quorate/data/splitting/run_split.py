@@ -36,6 +36,7 @@ from quorate.infra.disk.files import read_whole, write_whole
 from quorate.schemas.base import canonical, derive
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data, Experiment
+from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
 
 LARGEST = 2**30
@@ -197,10 +198,11 @@ class Splitter:
         return replace(owner, parts=owner.parts.without_val()) if self.uses_all_labels else owner
 
 
-def _sources(images: Images) -> list[tuple[str, str | None]]:
-    """The domain and the client of each image. A folder such as `test` is no domain."""
+def _sources(images: Images) -> list[tuple[str, str | None] | None]:
+    """The domain and the client of each image. A folder such as `test` is no domain, and a central test has neither."""
     domains = {name: "" if part_named(name) else name for name in set(images.domains)}
-    return list(zip_longest(map(domains.__getitem__, images.domains), images.clients))
+    places = zip_longest(images.domains, images.clients)
+    return [None if domain == CENTRAL_TEST else (domains[domain], client) for domain, client in places]
 
 
 def _sides_in(record: SplitRecord) -> dict[str, str | int]:

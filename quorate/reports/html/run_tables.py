@@ -51,7 +51,7 @@ def versions(data: PageData, most: int, note_length: int) -> Rows:
         return [str(r.version), seconds(r.at), *counts, *waits, percent(r.score), " · ".join(notes)]
 
     head = ["version", "at", *ROUND_COUNTS, "quorum", "grace", "AUC" if data.ranking else "mean"]
-    return Rows("", [*head, "notes"], [row(r) for r in data.timeline.rounds[-most:]], text=[len(head)])
+    return Rows("", [*head, "notes"], [row(r) for r in data.timeline.shown_rounds[-most:]], text=[len(head)])
 
 
 def seconds(value: float | None) -> str:
