@@ -147,7 +147,8 @@ class RunTimeline(Frozen):
         """The closed rounds for people. They have no test scores if near copies have inflated these."""
         if not (self.report and self.report.headline.unstated == "near_copies"):
             return self.rounds
-        none = {"accuracy": {}, "auc": {}, "recall": {}, "mean": None, "mean_auc": None, "mean_recall": None}
+        none: dict[str, object] = {"accuracy": {}, "auc": {}, "recall": {}}
+        none |= {"mean": None, "mean_auc": None, "mean_recall": None}
         return tuple(round_.model_copy(update=none) for round_ in self.rounds)
 
     @property
