@@ -24,7 +24,7 @@ from quorate.models._build import SHAPES_ONLY, Checkpoint, Precision, build, lib
 from quorate.models._fewer_copies import for_autocast, with_fewer_copies
 from quorate.models._model_files import one_line
 from quorate.models._module_copies import replaced
-from quorate.models._reproducible import BATCH, Room, batch_size, deterministic, encode
+from quorate.models._reproducible import BATCH, Room, batch_size, deterministic, encode, is_alone
 from quorate.models._tower_shape import NOT_INSPECTED, needs_inspection
 from quorate.models._weights import as_unavailable, inspect
 from quorate.models._weights_hash import weights_hash
@@ -39,7 +39,7 @@ MAX_SPECIAL_TOKENS = 3
 
 TOKENIZER_HINT = "use a folder with the weights, open_clip_config.json and the tokenizer: model.backbone.params.weights"
 
-OF_THIS_MACHINE = ("_uses_autocast", "_uses_int8", "_image_encoder", "_image_room", "_text_room")
+OF_THIS_MACHINE = ("_uses_autocast", "_uses_int8", "_image_encoder", "_lone_encoder", "_image_room", "_text_room")
 
 DTYPES: dict[Precision, torch.dtype] = {"fp32": torch.float32, "bf16": torch.bfloat16, "fp16": torch.float16}
 
@@ -145,7 +145,8 @@ class Clip(Backbone):
 
     def _encode_images(self, batch: torch.Tensor, blocks: Sequence[int], dim: int) -> torch.Tensor:
         """`encode_images` with the statistics of these inner blocks. dim: the length of such a feature."""
-        model, dtype = self._image_encoder, DTYPES[self.checkpoint.precision]
+        model = self._lone_encoder if self._uses_int8 and is_alone(batch) else self._image_encoder
+        dtype = DTYPES[self.checkpoint.precision]
 
         def tower(rows: torch.Tensor) -> torch.Tensor:
             with self._autocast():
@@ -266,9 +267,7 @@ class Clip(Backbone):
     def _image_encoder(self) -> Any:
         """The model for `encode_images`. Where images pass one at a time, its image tower is made for that."""
         if self._uses_int8:
-            with deterministic() as threads:  # the rotated weights must not depend on the number of threads either
-                tower = _int8.quantised(with_fewer_copies(self._model.visual), threads)
-            return replaced(self._model, {"visual": tower})
+            return self._in_int8(shares_images=False)
         if self._wants_int8 and not self._uses_autocast:  # as an error, because commands show no other lines of the log
             reason = self._int8_obstacle
             log.error("images are encoded in fp32, which is slower but gives as good a model", reason=reason)
@@ -276,6 +275,17 @@ class Clip(Backbone):
             tower = with_fewer_copies(self._model.visual)
             return replaced(self._model, {"visual": for_autocast(tower) if self._uses_autocast else tower})
         return self._model
+
+    @cached_property
+    @activity.meanwhile("loading the backbone")
+    def _lone_encoder(self) -> Any:
+        """The model in int8 for a single image that somebody waits for. It gives the bits of `_image_encoder`."""
+        return self._in_int8(shares_images=True)
+
+    def _in_int8(self, *, shares_images: bool) -> Any:
+        with deterministic() as threads:  # the rotated weights must not depend on the number of threads either
+            tower = _int8.quantised(with_fewer_copies(self._model.visual), threads, shares_images=shares_images)
+        return replaced(self._model, {"visual": tower})
 
     def _allows_any_batch(self, tower: str) -> bool:
         """Whether a tower is computed as an AnyBatch, without padding. tower: the name of its config."""

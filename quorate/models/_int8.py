@@ -22,6 +22,9 @@ from quorate.models._tower_shape import depth_and_width
 INSTRUCTIONS = ("AVX2", "AVX512")
 """As torch names them. On other processors, such as Arm's, we have not measured whether int8 is faster than fp32."""
 
+MOST_THREADS = 8
+"""That share one image. Each layer has threads of its own."""
+
 
 def obstacle(vision: Mapping[str, Any]) -> str:
     """Why this machine cannot compute an image tower in int8; empty if it can. vision: the tower's config."""
@@ -30,17 +33,21 @@ def obstacle(vision: Mapping[str, Any]) -> str:
     return "" if torch.backends.cpu.get_cpu_capability() in INSTRUCTIONS else "int8 needs a processor with AVX2"
 
 
-def quantised(tower: nn.Module, threads: int = 1) -> nn.Module:
-    """A copy of a tower for one image at a time, without gradients. threads: how many make its layers."""
+def quantised(tower: nn.Module, threads: int = 1, *, shares_images: bool = False) -> nn.Module:
+    """A copy of a tower for one image at a time, without gradients. threads: how many make its layers.
+
+    shares_images: they also share the work on each image. It is then done sooner, but many images take longer.
+    """
+    per_image = min(threads, MOST_THREADS) if shares_images else 1
     jobs: dict[str, Callable[[], nn.Module]] = {}
     for name, layer in tower.named_modules():
         has_all_tokens = "blocks." in name or name.endswith("attn_pool.kv")
         if has_all_tokens and name.rpartition(".")[0] not in jobs and (job := _conversion(layer)):
-            jobs[name] = job
+            jobs[name] = partial(job, threads=per_image)
     return replaced(tower, dict(zip(jobs, run_all(jobs.values(), "tower", threads), strict=True)))
 
 
-def _conversion(layer: Any) -> Callable[[], nn.Module] | None:
+def _conversion(layer: Any) -> Callable[..., nn.Module] | None:
     """Makes the layer in int8. None for one with further steps, such as a gate, whose parts are converted instead."""
     from timm.layers.attention import Attention  # noqa: PLC0415
     from timm.layers.mlp import Mlp  # noqa: PLC0415

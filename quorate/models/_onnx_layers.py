@@ -31,34 +31,39 @@ Weights = tuple[torch.Tensor, torch.Tensor | None]
 """Of a linear layer: the matrix (N, K), and the bias (N,)."""
 
 
-def linear(weights: Weights) -> nn.Module:
+def linear(weights: Weights, *, threads: int = 1) -> nn.Module:
     """A linear layer, float32 (..., K) -> (..., N)."""
     graph = _Graph()
-    return graph.layer(graph.product_by_token(INPUT, weights))
+    return graph.layer(graph.product_by_token(INPUT, weights), threads)
 
 
-def mlp(first: Weights, second: Weights, approximate: str) -> nn.Module:
+def mlp(first: Weights, second: Weights, approximate: str, *, threads: int = 1) -> nn.Module:
     """Two linear layers around a GELU. approximate: as for torch's GELU."""
     graph = _Graph()
     (hidden,) = graph.products(INPUT, first)
-    return graph.layer(graph.product_by_token(graph.add("Gelu", hidden, approximate=approximate), second))
+    return graph.layer(graph.product_by_token(graph.add("Gelu", hidden, approximate=approximate), second), threads)
 
 
-def attention(qkv: Weights, projection: Weights, heads: int, scale: float) -> nn.Module:
+def attention(qkv: Weights, projection: Weights, heads: int, scale: float, *, threads: int = 1) -> nn.Module:
     """Self-attention without a mask, float32 (1, T, W) -> (1, T, W). scale: of the scores."""
     graph = _Graph()
     parts = graph.products(INPUT, qkv, parts=3)
     attended = graph.add("com.microsoft.MultiHeadAttention", *parts, num_heads=heads, scale=scale)
-    return graph.layer(*graph.products(attended, projection))
+    (projected,) = graph.products(attended, projection)
+    return graph.layer(projected, threads)
 
 
 class OnnxLayer(nn.Module):
-    """Runs a graph on the caller's thread, without gradients. Several threads may call it at once."""
+    """Runs a graph without gradients. Several threads may call it at once.
 
-    def __init__(self, model: bytes) -> None:
+    threads: how many share the work of a call, with the caller's. The bits of the result do not depend on that.
+    """
+
+    def __init__(self, model: bytes, threads: int) -> None:
         super().__init__()
         options = runtime.SessionOptions()
-        options.intra_op_num_threads = 1
+        options.intra_op_num_threads = threads
+        options.add_session_config_entry("session.intra_op.allow_spinning", "0")  # the next layer needs the cores
         options.graph_optimization_level = runtime.GraphOptimizationLevel.ORT_DISABLE_ALL
         options.enable_mem_pattern = False
         options.add_session_config_entry("session.use_env_allocators", "1")
@@ -109,12 +114,12 @@ class _Graph:
         product = self._product(self.add("Div", x, scales), matrix, "")
         return self.add("Add", self.add("Mul", product, scales), _bias(weights).numpy())
 
-    def layer(self, result: str) -> OnnxLayer:
+    def layer(self, result: str, threads: int) -> OnnxLayer:
         """The layer that computes this value."""
         given, found = (helper.make_tensor_value_info(name, onnx.TensorProto.FLOAT, None) for name in (INPUT, result))
         graph = helper.make_graph(self._nodes, "layer", [given], [found], self._constants)
         sets = [helper.make_opsetid(domain, version) for domain, version in OPERATOR_SETS.items()]
-        return OnnxLayer(helper.make_model(graph, ir_version=10, opset_imports=sets).SerializeToString())
+        return OnnxLayer(helper.make_model(graph, ir_version=10, opset_imports=sets).SerializeToString(), threads)
 
     def _product(self, x: str, matrix: torch.Tensor, bias: ArrayLike) -> str:
         integers, steps = integer_weights(matrix)

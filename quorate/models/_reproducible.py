@@ -49,12 +49,18 @@ class Room:
 
 
 def one_by_one() -> AbstractContextManager[None]:
-    """In this context a GPU computes each row by itself, without padding. A CPU computes as always.
+    """For images that somebody waits for. A CPU computes the same bits as always.
 
-    The bits of a row still do not depend on the others, but they may differ from those in a batch. Do not cache them.
-    The difference should be larger in bf16, but has not been measured on a real GPU.
+    A GPU computes each row by itself, without padding. The bits of a row still do not depend on the others, but they
+    may differ from those in a batch. Do not cache them. The difference should be larger in bf16, but has not been
+    measured on a real GPU.
     """
     return set_to(_ONE_BY_ONE, True)
+
+
+def is_alone(batch: torch.Tensor) -> bool:
+    """Whether this is a single image in `one_by_one`, which would leave all threads but one idle."""
+    return len(batch) == 1 and _ONE_BY_ONE.get() and torch.get_num_threads() > 1
 
 
 def batch_size(device: torch.device, cpu_batch: int) -> int:

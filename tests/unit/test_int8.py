@@ -163,6 +163,36 @@ def test_a_feature_is_near_fp32_and_has_the_same_bits_in_any_batch_and_with_any_
     assert torch.equal(encoded(PIXELS.flip(0), 3), found.flip(0))
 
 
+@pytest.fixture
+def three_threads():
+    before = torch.get_num_threads()
+    torch.set_num_threads(3)
+    yield
+    torch.set_num_threads(before)
+
+
+@pytest.mark.usefixtures("three_threads")
+@pytest.mark.parametrize("vision", ["three heads", "B/16"])
+def test_all_threads_share_a_lone_image_and_give_it_the_bits_of_a_batch(tmp_path, monkeypatch, vision):
+    threads, forward = set(), OnnxLayer.forward
+
+    def noted(layer, *tokens, **options):
+        threads.add(layer._session.get_session_options().intra_op_num_threads)
+        return forward(layer, *tokens, **options)
+
+    monkeypatch.setattr(OnnxLayer, "forward", noted)
+    paths = sorted(paint(tmp_path / "images", domains=["noisy"], per_class=1).rglob("*.png"))
+    backbone = WithStatistics(clip(tmp_path, vision, "int8"))
+    together = list(Features(backbone, tmp_path / "together").stream(paths))
+    assert threads == {1}
+    threads.clear()
+    features = Features(backbone, tmp_path / "alone")
+    (alone,) = features.stream(paths[:1])
+    assert threads == {3}
+    assert torch.equal(alone, together[0])
+    assert features.missing(paths) == paths[1:]
+
+
 def test_int8_has_a_cache_of_its_own_and_fits_a_run_in_fp32(tmp_path):
     paths = sorted(paint(tmp_path / "images", domains=["noisy"], per_class=1).rglob("*.png"))
     ours, auto = (Features(clip(tmp_path, precision=name), tmp_path / "cache") for name in ("int8", "auto"))

@@ -250,7 +250,7 @@ class Features:
         began, left, is_loaded, progress = time.monotonic(), count, False, progress_of(count)
         first_size = min(self._min_chunk, self.backbone.image_batch * torch.get_num_threads())
         self._chunk_size = self._chunk_size or first_size
-        is_alone = claims is None and count == 1 and self.backbone.device.type != "cpu"
+        is_alone = claims is None and count == 1
         threaded = count > min(self._chunk_size, MAX_CHUNK)
         with closing(prefetch(self._chunks(paths, count, claims), threaded=threaded)) as chunks:
             for chunk in chunks:
@@ -362,7 +362,7 @@ class Features:
     def _encode(self, chunk: _Chunk, *, is_alone: bool) -> dict[str, bytes]:
         """Encode and cache the fresh images of a chunk.
 
-        is_alone: encode one image on a GPU without padding. It rounds differently then, so the feature is not cached.
+        is_alone: somebody waits for this one image. A GPU rounds differently then, so its feature is not cached.
         """
         with one_by_one() if is_alone else nullcontext():
             rows = self.backbone.encode_images(chunk.pixels).to(torch.float16)
@@ -370,7 +370,7 @@ class Features:
             if not is_finite:
                 raise DataError(f"cannot use {path}: the backbone's feature of it is not finite in half precision")
         features = {k: row.tobytes() for k, row in zip(chunk.fresh, rows.numpy().astype("<f2"), strict=True)}
-        return features if is_alone else self._image_cache.write(features)
+        return features if is_alone and self.backbone.device.type != "cpu" else self._image_cache.write(features)
 
     def _encode_classes(self, names: dict[str, str], prompts: Sequence[str]) -> dict[str, bytes]:
         """Features of class names by key. One call encodes all texts, which is faster than one for each class."""
