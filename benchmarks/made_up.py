@@ -21,6 +21,7 @@ from torch.nn import functional
 from quorate.data.encoding._statistics import image_features
 from quorate.data.encoding.features import Features
 from quorate.infra.plugins import load
+from quorate.learning.inference._familiar import BLANK
 from quorate.schemas.experiment import Model
 
 WIDTH, PARTS, HIDDEN = 768, 7, 192
@@ -50,6 +51,7 @@ def prepare(folder: Path, images_per_owner: Sequence[int], classes: int) -> None
     with mock.patch.object(plain.backbone, "encode_texts", return_value=space.texts()):
         plain.texts([f"kind-{label}" for label in range(classes)], Model().prompts)
     plain.scale()
+    wide.images(BLANK)  # as a run does when it first encodes
     np.save(folder / LABELS, np.stack([owners, labels]))
 
 

@@ -91,7 +91,7 @@ def _crowd(likeness: Matrix, labels: Indices) -> Matrix:
 
     Half of its class is a crowd too. Otherwise a small class of round cells would pass for copies of one picture.
     """
-    crowd = np.sort(likeness)[:, -CROWD - 1]
+    crowd = np.partition(likeness, -CROWD - 1)[:, -CROWD - 1]
     for label in np.unique(labels):
         own = np.flatnonzero(labels == label)
         in_class = np.sort(likeness[np.ix_(own, own)])[:, -(len(own) // 2) - 1]

@@ -62,10 +62,12 @@ class Scorer:
         return self.logits(OnEmbedding(Cosine(setting.texts, setting.scale), setting.dim), features, part)
 
     @one_thread()
-    def scored(self, model: nn.Module, owner: Owner, examples: Examples, part: Indices) -> Scored:
-        """As `logits`, with the units of the images and their distances from the training images."""
-        distance, chunks = self._distance, in_batches(select(examples, part).x)
-        distances = torch.cat(list(map(distance, chunks))) if distance else None
+    def scored(
+        self, model: nn.Module, owner: Owner, examples: Examples, part: Indices, *, is_outlined: bool = False
+    ) -> Scored:
+        """As `logits`, with the units of the images and their distances from the outline, unless it has seen them."""
+        distance = None if is_outlined else self._distance
+        distances = torch.cat(list(map(distance, in_batches(select(examples, part).x)))) if distance else None
         return replace(self.logits(model, examples, part), units=units_in(owner, part), _distances=distances)
 
     def tested(self, owner: Owner, examples: Examples) -> Scored:
@@ -82,8 +84,8 @@ class Scorer:
         parts = owner.parts
 
         def left_out(fold: int, *folds: int) -> Scored:
-            found = self.scored(self._without(*folds), owner, examples, parts.folds[fold])
-            return found if fold in OUTSIDE_THE_OUTLINE else replace(found, _distances=None)
+            model = self._without(*folds)
+            return self.scored(model, owner, examples, parts.folds[fold], is_outlined=fold not in OUTSIDE_THE_OUTLINE)
 
         if parts.folds:
             yield Turn(parts.tuning_turn(), left_out(0, 0), test)

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain, product
+from typing import NamedTuple
 
 import torch
 from torch.nn import functional
@@ -74,23 +75,16 @@ class Penalty:
         """ADMM's weight, which only affects its speed. With these values 20 rounds suffice."""
         return 0.04 if self.whitened else float(0.1 * self.plain**0.3)
 
-    def matrix(self, gram: torch.Tensor, *, standardised: bool = False) -> torch.Tensor:
-        """The P of the penalty w P w, (D + 1, D + 1), which leaves the bias free.
+    def diagonal(self, variances: torch.Tensor, images: torch.Tensor, *, standardised: bool) -> torch.Tensor:
+        """The plain penalty of each weight (D + 1,), for features with these variances (D,). The bias has none.
 
-        standardised: the plain penalty acts as if each number of the feature had the same variance.
+        standardised: it acts as if each number of the feature had the same variance.
         """
-        return self.matrix_for(mean_and_covariance(gram)[1], gram[-1, -1], standardised=standardised)
-
-    def matrix_for(self, covariance: torch.Tensor, images: torch.Tensor, *, standardised: bool) -> torch.Tensor:
-        """As `matrix`, from the covariance (D, D) of so many images."""
-        width, variance = len(covariance), covariance.trace().clamp(min=MIN_VARIANCE)
+        variance = variances.sum().clamp(min=MIN_VARIANCE)
         if standardised:
-            variance = width * covariance.diagonal().clamp(min=0) + VARIANCE_FLOOR * variance
-        found = covariance.new_zeros(width + 1, width + 1)
-        if self.whitened:
-            found[:-1, :-1] = self.whitened * covariance
-        found.diagonal()[:-1] += self.plain * variance + self.rho * ROUNDING * images
-        return found
+            variance = len(variances) * variances.clamp(min=0) + VARIANCE_FLOOR * variance
+        plain = self.plain * variance + self.rho * ROUNDING * images
+        return functional.pad(plain.expand_as(variances), (0, 1))
 
 
 class Regression:
@@ -108,9 +102,13 @@ class Regression:
         images, (_, covariance) = gram[-1, -1], mean_and_covariance(gram)
         on_bias = BIAS_PENALTY * torch.outer(gram[-1] / images, gram[-1] / images)
         for penalty in penalties:
-            rho, pull = penalty.rho / step, penalty.matrix_for(covariance, images, standardised=standardised)
-            matrix = (rho * gram).add_(pull).add_(on_bias)
-            self._systems.append((rho, start @ pull, _factored(matrix)))
+            rho, plain = penalty.rho / step, penalty.diagonal(covariance.diagonal(), images, standardised=standardised)
+            matrix, pulled = torch.add(on_bias, gram, alpha=rho), start * plain
+            matrix.diagonal().add_(plain)
+            if penalty.whitened:
+                matrix[:-1, :-1].add_(covariance, alpha=penalty.whitened)
+                pulled[:, :-1].addmm_(start[:, :-1], covariance, alpha=penalty.whitened)
+            self._systems.append((rho, pulled, _factored(matrix)))
 
     def heads(self, products: torch.Tensor, priors: Sequence[float]) -> torch.Tensor:
         """The W of each pair of a penalty and a prior, from its Z^T T. Both are (K, C, D + 1)."""
@@ -128,6 +126,14 @@ def _factored(matrix: torch.Tensor) -> Callable[[torch.Tensor], torch.Tensor]:
         return partial(torch.linalg.lu_solve, *torch.linalg.lu_factor_ex(matrix)[:2])
     solve = torch.linalg.solve_triangular
     return lambda wanted: solve(lower.T, solve(lower, wanted, upper=False), upper=True)
+
+
+class Step(NamedTuple):
+    """products: their change. targets: all of them. errors: the Brier errors (N, C) of the heads before the step."""
+
+    products: Tensors
+    targets: Tensors
+    errors: torch.Tensor
 
 
 @dataclass(frozen=True)
@@ -177,19 +183,21 @@ class Solver:
     def advance(
         self, heads: Parts, examples: Examples, places: torch.Tensor, weights: torch.Tensor, kept: Tensors,
         *, folds: torch.Tensor | None = None, dtype: torch.dtype = torch.float32,
-    ) -> tuple[Tensors, Tensors]:  # fmt: skip
-        """Move the targets of some images one step. Returns the change of the products, and all targets.
+    ) -> Step:  # fmt: skip
+        """Move the targets of some images one step.
 
         places: of these images among the targets. weights: of each class in the loss. kept: the targets so far, if any.
-        folds: of the images that have targets. Without them, all models learn from all images. dtype: of the change.
+        folds: of the images that have targets. Without them, all models learn from all images. dtype: of the sums.
         The last column adds float32 targets exactly, so the zero bits of its total do not depend on the owners.
         """
         names, (classes, count, _) = self.names(TARGETS), heads[0].shape
         old = [kept[name] if kept else heads[0].new_zeros(len(examples), count, classes) for name in names]
         new, changes = [t.clone() for t in old], [torch.zeros_like(head, dtype=torch.float64) for head in heads]
+        errors = weights.new_zeros(len(old[0]), count, dtype=dtype)
 
         def of_group(rows: Parts, y: torch.Tensor, some: torch.Tensor, group: slice) -> tuple[slice, Parts]:
             logits = _logits(rows, heads, group)
+            errors[some, group] = _brier_errors(logits, y, weights.to(dtype))
             before = torch.stack([t[some, group] for t in old])
             learning = self._learns(folds, some)[:, group]
             after = self._step(before if kept else logits, logits, y, weights, learning=learning, group=group)
@@ -207,25 +215,20 @@ class Solver:
             for change, more in zip(changes, of_parts, strict=True):
                 change[:, group].add_(more)
         sent = dict(zip(self.names(PRODUCTS), (change.to(dtype).contiguous() for change in changes), strict=True))
-        return sent, dict(zip(names, new, strict=True))
+        return Step(sent, dict(zip(names, new, strict=True)), errors[places])
 
-    def brier_scores(
-        self, heads: Parts, examples: Examples, weights: torch.Tensor, folds: torch.Tensor | None = None,
-        *, dtype: torch.dtype = torch.float32,
-    ) -> torch.Tensor:  # fmt: skip
-        """For each candidate, the weighted sum of the squared errors of its probabilities.
-
-        With the folds of the images, the sums are for each choice of `folds.votes` in place of each model.
-        """
+    def brier_errors(self, heads: Parts, examples: Examples, weights: torch.Tensor) -> torch.Tensor:
+        """The weighted squared error of each candidate's probabilities: (N, C), in the type of the weights."""
 
         def of_group(rows: Parts, y: torch.Tensor, group: slice) -> torch.Tensor:
-            return losses.brier_errors(_logits(rows, heads, group).mean(dim=0).to(dtype), y, weights.to(dtype))
+            return _brier_errors(_logits(rows, heads, group), y, weights)
 
         of_chunks = (_for_groups(partial(of_group, *chunk), heads) for chunk in chunks(examples, self.widths))
-        errors = torch.cat([torch.cat(of_groups, dim=1) for of_groups in of_chunks])
-        if folds is not None:
-            errors = (votes(folds).to(dtype) @ errors.view(len(folds), self.models, len(self.grid))).flatten(1)
-        return errors.sum(dim=0)
+        return torch.cat([torch.cat(of_groups, dim=1) for of_groups in of_chunks])
+
+    def voted(self, errors: torch.Tensor, folds: torch.Tensor) -> torch.Tensor:
+        """The sums of the errors of images in these folds, for each choice of `folds.votes` in place of each model."""
+        return (votes(folds).to(errors) @ errors.view(len(folds), self.models, len(self.grid))).flatten(1).sum(dim=0)
 
     def fit(self, grams: Parts, sums: Tensors, start: Parts, step: float = 1.0) -> Parts:
         """The candidates that fit the targets best. grams: Z^T Z of each part. start: as for `first_heads`."""
@@ -336,6 +339,11 @@ def _split(examples: Examples) -> Iterator[Examples]:
 def _rows(x: torch.Tensor, widths: Sequence[int], dtype: torch.dtype = torch.float32) -> Parts:
     units = (functional.normalize(dense(part).to(dtype), dim=1) for part in parts_of(x, widths))
     return [functional.pad(unit, (0, 1), value=1.0) for unit in units]
+
+
+def _brier_errors(logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor) -> torch.Tensor:
+    """Of the mean of the parts' logits."""
+    return losses.brier_errors(logits.mean(dim=0).to(weights.dtype), y, weights)
 
 
 def _logits(rows: Parts, heads: Parts, group: slice) -> torch.Tensor:

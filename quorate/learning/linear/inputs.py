@@ -32,6 +32,9 @@ AXES_FROM, AXES = 512, 256
 GRAM_ROWS = 128
 """Rows of a Gram matrix that are computed at a time."""
 
+FEW_ROWS = 64
+"""Up to so many equations are solved nearly twice as fast if each is a column in memory."""
+
 JITTER = 1e-6
 """Times the root of the number of images, this exceeds what rounding takes from an eigenvalue of their Gram matrix."""
 
@@ -94,6 +97,7 @@ class Dual:
             factor = torch.linalg.cholesky(matrix)
             self._factors[curvature, penalty] = factor, factor.T
         lower, upper = self._factors[curvature, penalty]
+        rows = rows.T.contiguous().T if len(rows) <= FEW_ROWS else rows
         half = torch.linalg.solve_triangular(upper, rows, upper=True, left=False)  # `cholesky_solve` copies the factor
         solved: torch.Tensor = torch.linalg.solve_triangular(lower, half, upper=False, left=False)
         return solved

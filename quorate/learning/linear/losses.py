@@ -40,8 +40,8 @@ def proximal_step(logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor, 
 def brier_errors(logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor) -> torch.Tensor:
     """Return the weighted squared errors of the probabilities: (N, C)."""
     if y.dim() == 1:
-        errors = logits.softmax(dim=2) - functional.one_hot(y, len(weights))[:, None]
-        return weights[y, None] * errors.square().sum(dim=2)
+        errors = _classes_first(logits).softmax(dim=0) - functional.one_hot(y, len(weights)).T[..., None]
+        return weights[y, None] * errors.square_().sum(dim=0)
     errors = logits.sigmoid() - (y == PRESENT).float()[:, None]
     return (_label_weights(y, weights)[:, None] * errors.square()).sum(dim=2)
 
@@ -53,17 +53,18 @@ def proximal_logits(logits: torch.Tensor, labels: torch.Tensor, sizes: torch.Ten
     for which u sums to the size. Halley's method finds that level, from one that is too low. Its steps are kept to
     twice those of Newton's method, because longer ones overshoot.
     """
-    pulled = logits + sizes * labels
-    wanted = pulled - pulled.amax(dim=-1, keepdim=True) + (sizes + sizes.log())
+    pulled = _classes_first(logits + sizes * labels)
+    sizes = _classes_first(sizes.expand(*logits.shape[:-1], 1))
+    wanted = pulled - pulled.amax(dim=0) + (sizes + sizes.log())
     for _ in range(HALLEY_STEPS):
         u = _wright_omega(wanted)
         inverse = (1 + u).reciprocal_()
-        excess = u.sum(dim=-1, keepdim=True) - sizes
-        slope = u.mul_(inverse).sum(dim=-1, keepdim=True)
-        bend = u.mul_(inverse.square_()).sum(dim=-1, keepdim=True) / slope
+        excess = u.sum(dim=0) - sizes
+        slope = u.mul_(inverse).sum(dim=0)
+        bend = u.mul_(inverse.square_()).sum(dim=0) / slope
         newton = excess / slope
         wanted -= newton / (1 - bend * newton / 2).clamp(min=0.5)
-    return pulled.sub_(_wright_omega(wanted))
+    return pulled.sub_(_wright_omega(wanted)).movedim(0, -1)
 
 
 def proximal_log_odds(odds: torch.Tensor, has: torch.Tensor, sizes: torch.Tensor) -> torch.Tensor:
@@ -79,6 +80,11 @@ def proximal_log_odds(odds: torch.Tensor, has: torch.Tensor, sizes: torch.Tensor
         pull = sizes * p
         s -= (s + pull - wanted) / (1 + pull * (1 - p))
     return sign * s
+
+
+def _classes_first(x: torch.Tensor) -> torch.Tensor:
+    """A sum or a softmax over a few classes takes several times as long if they come last."""
+    return x.movedim(-1, 0).contiguous()
 
 
 def _label_weights(y: torch.Tensor, weights: torch.Tensor) -> torch.Tensor:

@@ -82,7 +82,7 @@ def advanced(
     kept = {name: server[OWN + name] for name in names if OWN + name in server}
     # The mean of a class comes from all its earlier images. If some are still there, the folds test on them.
     folds = torch.where(counts[examples.y] > 0, DELIVERED_ONLY, NO_FOLD) if solver.models > 1 else None
-    changes, targets = solver.advance(heads, examples, torch.arange(len(examples)), weights, kept, folds=folds)
+    changes, targets, _ = solver.advance(heads, examples, torch.arange(len(examples)), weights, kept, folds=folds)
     products = {name: change.double() + server.get(OWN + name, 0.0) for name, change in changes.items()}
     return server | {OWN + name: tensor for name, tensor in (targets | products).items()}
 

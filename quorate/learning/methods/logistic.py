@@ -16,7 +16,6 @@ On multi-label data, all labels share Z^T Z, and the Brier score over all labels
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 from itertools import product
 from typing import Annotated, Literal
 
@@ -211,14 +210,12 @@ class Logistic(Method):
         sent = {} if client.private else moments.of_images(examples, model, folds, dtype)
         for solver in self._solvers_of(model):
             heads = model.candidates(solver) if client.base else solver.first_heads(starts(solver, model))
-            products, targets = solver.advance(
-                heads, examples, places, weights, client.private, folds=folds, dtype=dtype
-            )
+            step = solver.advance(heads, examples, places, weights, client.private, folds=folds, dtype=dtype)
             before = private.get(solver.scores, weights.new_zeros(solver.count))
-            scores = _scores(solver, heads, client, examples, None if folds is None else folds[places])
-            scores = scores if client.base else before
-            sent |= products | {solver.scores: scores - before}
-            private |= targets | {solver.scores: scores}
+            own_folds = None if folds is None else folds[places]
+            scores = _scores(solver, heads, client, step.errors, own_folds) if client.base else before
+            sent |= step.products | {solver.scores: scores - before}
+            private |= step.targets | {solver.scores: scores}
         validation = accuracy(self.restore(client.setting, client.group, model.all), client.val)
         metrics = {"validation": validation} if len(client.val) else {}
         return Update(tensors=sent, weight=float(len(client.train)), metrics=metrics, private=private)
@@ -343,14 +340,14 @@ def _first_private(client: Client) -> Tensors:
 
 
 def _scores(
-    solver: admm.Solver, heads: admm.Parts, client: Client, train: Examples, folds: torch.Tensor | None
+    solver: admm.Solver, heads: admm.Parts, client: Client, errors: torch.Tensor, folds: torch.Tensor | None
 ) -> torch.Tensor:
-    """Of the candidates, on the validation images and on the folds that they leave out."""
-    weights = ModelTensors(client.incoming).class_weights
-    score = partial(solver.brier_scores, heads, dtype=client.update_dtype)
+    """Of the candidates, on the validation images and on the folds that they leave out. errors: on these folds."""
+    weights = ModelTensors(client.incoming).class_weights.to(client.update_dtype)
+    of_validation = solver.brier_errors(heads, client.val, weights)
     if folds is None:
-        return score(client.val, weights)
-    return score(client.val, weights, _same_fold(client.val, VALIDATION)) + score(train, weights, folds)
+        return of_validation.sum(dim=0)
+    return solver.voted(of_validation, _same_fold(client.val, VALIDATION)) + solver.voted(errors, folds)
 
 
 def _same_fold(examples: Examples, fold: int) -> torch.Tensor:
