@@ -21,7 +21,7 @@ from quorate.data.splitting.run_split import Splitter, ignoring_copies
 from quorate.data.splitting.split_records import require_known
 from quorate.infra.disk.file_status import exists
 from quorate.infra.object_store.blobs import BlobStore
-from quorate.infra.plugins import load, path_fields, plugin_class, with_defaults
+from quorate.infra.plugins import path_fields, plugin_class
 from quorate.infra.queues.bus import LONGEST_S
 from quorate.infra.settings import Settings
 from quorate.infra.terminal.formatting import counted
@@ -33,7 +33,7 @@ from quorate.learning.privacy.units import check_units
 from quorate.learning.setting import agree
 from quorate.models._base import Backbone
 from quorate.orchestrator.experiment import capacity, loader, starting_model
-from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.plan import Plan, load_plugin
 from quorate.orchestrator.storage.places import moved_setting
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import canonical
@@ -132,12 +132,14 @@ def check_locally(plan: Plan, environment: Settings, console: Console, *, begun:
         owners = usable_owners(plan.experiment, environment)
         public = () if begun else public_images(plan, environment)
     with Status(console, "loading the backbone", LOADING_S):
+        # The plan's backbone would keep its weights in memory, beside those of the worker.
+        backbone = load_plugin("backbone", plan.experiment.model.backbone, Backbone)
         if begun:
-            backbone_fingerprint(plan.experiment)
+            checked_features(backbone, environment)
             return []
-        if refused := judge_classes(plan, owners.classes, environment).refused:
+        if refused := judge_classes(plan, owners.classes, Features(backbone, environment.cache)).refused:
             raise refused
-        of_captions = judge_captions(plan.experiment, owners)
+        of_captions = judge_captions(owners, backbone)
         fit = capacity.of_simulation(plan, owners, environment)
     if fit.problems:
         raise fit.problems[0]
@@ -248,14 +250,10 @@ def read_data(experiment: Experiment, environment: Settings) -> tuple[Images, Ow
     return images, owners
 
 
-def backbone_fingerprint(experiment: Experiment) -> str:
-    """The fingerprint of the backbone, after a check of its weights; those of a tag are downloaded.
-
-    Raises PluginError, ConfigError.
-    """
-    backbone = with_defaults(load("quorate.models", experiment.model.backbone), Backbone)
+def checked_features(backbone: Backbone, environment: Settings) -> Features:
+    """The features of a backbone, after a check of its weights; those of a tag are downloaded. Raises ConfigError."""
     backbone.check_weights()
-    return str(backbone.fingerprint)
+    return Features(backbone, environment.cache)
 
 
 def unreadable_hint(experiment: Experiment) -> str:
@@ -266,14 +264,13 @@ def unreadable_hint(experiment: Experiment) -> str:
     return UNREADABLE_HINT if "on_unreadable" in dataset.Params.model_fields else ""
 
 
-def judge_classes(plan: Plan, classes: tuple[str, ...], environment: Settings) -> ClassCheck:
+def judge_classes(plan: Plan, classes: tuple[str, ...], features: Features) -> ClassCheck:
     """Whether the backbone can tell the classes apart. Raises PluginError, ConfigError.
 
     A method that works inside a tower also makes its version 0, which is dropped: only that shows whether it can. So
     does a run that starts from an earlier model.
     """
     experiment = plan.experiment
-    features = Features(load("quorate.models", experiment.model.backbone), environment.cache)
     class_names = starting_model.classes_of(experiment, classes)
     if not experiment.model.classes and len(classes) >= FEWEST_CLASSES[experiment.objective]:
         lacking = set(unknown_names(class_names, classes))  # `oak_tree` may have become `oak tree`
@@ -287,12 +284,12 @@ def judge_classes(plan: Plan, classes: tuple[str, ...], environment: Settings) -
     return check_classes(setting, plan.method, features.backbone)
 
 
-def judge_captions(experiment: Experiment, owners: Owners) -> list[str]:
+def judge_captions(owners: Owners, backbone: Backbone) -> list[str]:
     """A warning if the backbone cannot tell the captions apart. Raises PluginError, ConfigError."""
     if owners.objective != "captions":
         return []
     captions = (text for owner in owners.clients.values() for own in owner.images.texts for text in own)
-    return list(caption_warnings(captions, load("quorate.models", experiment.model.backbone)))
+    return list(caption_warnings(captions, backbone))
 
 
 def data_problems(experiment: Experiment, owners: Owners) -> Iterator[ConfigError]:

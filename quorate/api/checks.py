@@ -119,7 +119,7 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
     with findings.step("looking at the shapes of the images"):
         _check_shapes(paths, plan.backbone if is_loaded else None, findings)
     if is_loaded and owners and not findings.problems:
-        findings.warnings += preflight.judge_captions(experiment, owners)
+        findings.warnings += preflight.judge_captions(owners, plan.backbone)
         _check_size(plan, owners, environment, findings)
     if not findings.problems:
         _check_time(plan, owners if is_loaded else None, paths, environment, findings)
@@ -400,10 +400,10 @@ def _check_backbone(plan: Plan, classes: tuple[str, ...], environment: Settings,
     if missing:
         return False
     with findings.step("loading the backbone", LOADING_S):
-        fingerprint = preflight.backbone_fingerprint(plan.experiment)
-        findings.facts.append(f"backbone {backbone.name}: fingerprint {fingerprint[:12]}")
+        features = preflight.checked_features(plan.backbone, environment)
+        findings.facts.append(f"backbone {backbone.name}: fingerprint {features.backbone.fingerprint[:12]}")
         if len(classes) >= FEWEST_CLASSES[plan.experiment.objective]:
-            verdict = preflight.judge_classes(plan, classes, environment)
+            verdict = preflight.judge_classes(plan, classes, features)
             findings.warnings += verdict.warnings
             findings.problems += filter(None, [verdict.refused])
         return True

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import click
 
 from quorate.cli.compose.host_user import command_to_allow
-from quorate.infra import logs
+from quorate.infra import logs, settings
 from quorate.infra.terminal.host_commands import spelled
 from quorate.schemas.advice import has_flag
 from quorate.schemas.errors import ConfigError, DataError
@@ -105,8 +105,8 @@ def proposing(experiment: Path, host_folder: Path) -> Iterator[None]:
 
 def download_model(experiment: Path) -> None:
     """Put the experiment's backbone into the workers' cache."""
-    from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
-    from quorate.orchestrator.experiment.preflight import backbone_fingerprint  # noqa: PLC0415
+    from quorate.orchestrator.experiment.loader import plan, read_experiment  # noqa: PLC0415
+    from quorate.orchestrator.experiment.preflight import checked_features  # noqa: PLC0415
 
     logs.setup("error")
-    backbone_fingerprint(read_experiment(experiment))
+    checked_features(plan(read_experiment(experiment)).backbone, settings.read())

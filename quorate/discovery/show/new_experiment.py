@@ -326,13 +326,15 @@ def _tag(backbone: str) -> tuple[str, str] | None:
 
 def _check(text: str, data: Data, classes: tuple[str, ...], params: dict[str, Any]) -> None:
     """Raise the ConfigError that `quorate check` would report for the method. Loads torch, but no published weights."""
+    from quorate.data.encoding.features import Features  # noqa: PLC0415
     from quorate.orchestrator.experiment import loader, preflight  # noqa: PLC0415
 
     values = yaml.safe_load(text) | {"data": data.model_dump(mode="json")}  # with absolute paths
     values["method"] = {"name": values["method"], "params": params}
     plan = loader.plan(loader.parse_experiment(Document(values, "the new file"), Path()))
-    is_bundled = plan.experiment.model.backbone.name in BUNDLED
-    if is_bundled and (refused := preflight.judge_classes(plan, classes, settings.read()).refused):
+    if plan.experiment.model.backbone.name not in BUNDLED:
+        return
+    if refused := preflight.judge_classes(plan, classes, Features(plan.backbone, settings.read().cache)).refused:
         hint = advise("use {}, or leave out {}", Flag("backbone", PHOTOS), Flag("method"))
         raise ConfigError(refused.message, hint=hint)
 
