@@ -1,7 +1,8 @@
 """`python -m benchmarks.timing FOLDER [ROW...]`: time what users call, and print a table. For Linux.
 
-The sets are made up, and their features of SigLIP's size are cached. The tower is nearly free, so the rows show what
-Quorate adds to it. FOLDER keeps the sets for the next time; 200,000 images take 6 GB there.
+The sets are made up, and their features of SigLIP's size are cached. Their tower is nearly free, so the rows show what
+Quorate adds to it. The rows of new images use the real SigLIP. FOLDER keeps the sets for the next time; 200,000 images
+take 6 GB there.
 """
 
 from pathlib import Path
@@ -11,14 +12,18 @@ import click
 from benchmarks.machine import here
 from benchmarks.markdown import place, table
 from benchmarks.timing.rows import ROWS, Row
-from benchmarks.timing.sets import Measured, Set
+from benchmarks.timing.sets import REAL_TOWER, Measured, Set
 
 SIZES = ("300,4,3", "3000,25,3")
 
 
-def line(row: Row, sets: list[Set]) -> list[str]:
-    found = [cell for data in (sets if row.reads_set else sets[:1]) for cell in cells(row, data)]
-    return [f"`{row.call}`", row.alternative, *found, *[""] * (2 * len(sets) - len(found))]
+def timed_table(rows: list[Row], sets: list[Set]) -> str:
+    """The table of these rows on these sets."""
+    for data in sets:
+        data.prepare()
+    heads = [f"{data.folder.name}: {who}" for data in sets for who in ("Quorate", "alternative")]
+    lines = [[f"`{row.call}`", row.alternative, *(cell for data in sets for cell in cells(row, data))] for row in rows]
+    return table(["call", "alternative", *heads], lines)
 
 
 def cells(row: Row, data: Set) -> list[str]:
@@ -29,7 +34,7 @@ def cells(row: Row, data: Set) -> list[str]:
 
 
 def _cell(measured: Measured) -> str:
-    time = f"{measured.seconds:.1f} s" if measured.seconds >= 0.1 else f"{1000 * measured.seconds:.1f} ms"
+    time = f"{measured.seconds:.2f} s" if measured.seconds >= 0.1 else f"{1000 * measured.seconds:.1f} ms"
     return f"{time} ({measured.note})" if measured.note else time
 
 
@@ -38,13 +43,12 @@ def _cell(measured: Measured) -> str:
 @click.argument("names", metavar="[ROW]...", nargs=-1, type=click.Choice(list(ROWS)))
 @click.option("--size", "sizes", metavar="IMAGES,CLASSES,OWNERS", multiple=True, default=SIZES, show_default=True)
 def main(root: Path, names: tuple[str, ...], sizes: tuple[str, ...]) -> None:
-    sets = [Set(root.absolute() / size) for size in sizes]
-    for data in sets:
-        data.prepare()
     where = here()
-    lines = [line(row, sets) for name, row in ROWS.items() if name in names or not names]
-    heads = ["call", "alternative", *(f"{size}: {who}" for size in sizes for who in ("Quorate", "alternative"))]
-    click.echo(f"{table(heads, lines)}\n{place(where)}")
+    chosen = [row for name, row in ROWS.items() if name in names or not names]
+    for needs_tower, folders in ((False, sizes), (True, (REAL_TOWER,))):
+        if rows := [row for row in chosen if row.needs_tower == needs_tower]:
+            click.echo(timed_table(rows, [Set(root.absolute() / name) for name in folders]))
+    click.echo(place(where))
 
 
 if __name__ == "__main__":

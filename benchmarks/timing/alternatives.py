@@ -18,6 +18,7 @@ import numpy as np
 
 PENALTIES = (5000, 1000, 200, 33)
 EMBEDDING = 768
+SIGLIP = "google/siglip-base-patch16-224"
 MODEL, ACCURACY = Path("pooled.pickle"), Path("pooled.txt")
 
 
@@ -120,15 +121,31 @@ def searched() -> Any:
     return searcher()("a boat")
 
 
-def classifier() -> Callable[[list[Any]], Any]:
-    """Return what classifies PIL images with the tower and a linear head. It reads no inner blocks."""
-    import open_clip
-    import torch
+def doubtful() -> Any:
+    """Choose the 20 images with the smallest margins."""
+    second, first = np.sort(model().predict_proba(features()))[:, -2:].T
+    return (first - second).argsort()[:20]
 
-    tower, _, preprocess = open_clip.create_model_and_transforms("local-dir:tower")
-    head = torch.nn.Linear(EMBEDDING, int(labels().max()) + 1)
-    tower.eval()
-    return torch.no_grad()(lambda images: head(tower.encode_image(torch.stack([*map(preprocess, images)]))).softmax(1))
+
+def classifier() -> Callable[[list[Any]], Any]:
+    """Return what classifies PIL images with SigLIP's image tower in fp32, on all cores, and a linear head."""
+    import torch
+    from transformers import AutoImageProcessor, SiglipVisionModel, logging
+
+    logging.set_verbosity_error()  # it would list the weights of the text tower
+    tower, preprocess = SiglipVisionModel.from_pretrained(SIGLIP), AutoImageProcessor.from_pretrained(SIGLIP)
+    head = torch.nn.Linear(EMBEDDING, 2)
+
+    def classify(images: list[Any]) -> Any:
+        return head(tower(**preprocess(images, return_tensors="pt")).pooler_output).softmax(dim=1)
+
+    return torch.no_grad()(classify)
+
+
+def classified() -> Any:
+    from PIL import Image
+
+    return classifier()([Image.open(file) for file in Path("new").iterdir()])
 
 
 def served(port: str) -> None:

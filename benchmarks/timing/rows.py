@@ -4,7 +4,9 @@ import base64
 import io
 import json
 import os
+import shutil
 import statistics
+import tempfile
 import time
 from collections.abc import Callable
 from contextlib import chdir, closing
@@ -16,44 +18,56 @@ from typing import Any
 from unittest import mock
 
 import click
-import numpy as np
+import yaml
 from PIL import Image
 
 import quorate
 from benchmarks.timing import alternatives, sites
-from benchmarks.timing.sets import ALTERNATIVE, EXPERIMENT, QUORATE, RUN, Measured, Set
+from benchmarks.timing.sets import (
+    ALTERNATIVE,
+    EXPERIMENT,
+    NEW_PICTURES,
+    QUORATE,
+    REAL_TOWER,
+    RUN,
+    Measured,
+    Set,
+    picture,
+    write_pictures,
+)
 
 Measure = Callable[[Set], Measured]
 Call = Callable[[], object]
 
-REPEAT_S = 1.0
-BATCH = 16
-"""The most images that the server takes in a request."""
+REPEAT_S, REPEATS = 1.0, 3
 
 
 @dataclass(frozen=True)
 class Row:
     """call: what the user types. alternative, theirs: the name and the measure of the best simple one, if any.
 
-    reads_set: its time depends on the size of the set. Other rows are measured only on the first one.
+    needs_tower: its time depends on the backbone and not on the set, so it is measured on the set REAL_TOWER.
     """
 
     call: str
     ours: Measure
     alternative: str = ""
     theirs: Measure | None = None
-    reads_set: bool = True
+    needs_tower: bool = False
 
 
 def _trained(data: Set) -> Measured:
     data.forget("runs", ".quorate")
+    began = time.time()
     measured = data.execute(*QUORATE, "run", EXPERIMENT, "--name", RUN)
     report = json.loads((data.folder / "runs" / RUN / "report.json").read_text(encoding="utf-8"))
     if report["encodes"]:
         raise click.ClickException(f"the run encoded images, so it missed the made-up features in {data.folder}")
     traffic = (report["bytes_up"] + report["bytes_down"]) / 1e9
     accuracy = 100 * report["benefit"]["mean"]["joint"]
-    return replace(measured, note=f"{accuracy:.1f} %, {measured.note}, traffic {traffic:.2f} GB")
+    joint = sites.commit_times(data.folder / "runs" / RUN)[-1] - began
+    note = f"the joint model after {joint:.1f} s, {accuracy:.1f} %, {measured.note}, traffic {traffic:.2f} GB"
+    return replace(measured, note=note)
 
 
 def _tuned(data: Set) -> Measured:
@@ -65,28 +79,57 @@ def _tuned(data: Set) -> Measured:
 def _with_models(data: Set) -> Set:
     """The set, once both sides have a trained model."""
     if not (data.folder / "runs" / RUN / "report.json").exists():
-        _trained(data)
-    if not (data.folder / alternatives.MODEL).exists():
+        data.execute(*QUORATE, "run", EXPERIMENT, "--name", RUN)
+    if data.folder.name != REAL_TOWER and not (data.folder / alternatives.MODEL).exists():
         _tuned(data)
     return data
 
 
+def _first_check(data: Set) -> Measured:
+    data.forget("cache")
+    return Measured(data.execute(*QUORATE, "check", EXPERIMENT).seconds)
+
+
+def _predicted_new(command: tuple[str, ...], data: Set) -> Measured:
+    write_pictures(_with_models(data).folder / "new", NEW_PICTURES)
+    return Measured(data.execute(*command).seconds)
+
+
+def _compared(data: Set) -> Measured:
+    _with_models(data).execute(*QUORATE, "run", EXPERIMENT, "--name", "other", "--set", "method=zero_shot")
+    return Measured(data.execute(*QUORATE, "compare", RUN, "other").seconds)
+
+
+def _first_batch(data: Set) -> Measured:
+    """Of an archive that has the set's images without their labels."""
+    _with_models(data).forget("out", "out.csv")
+    (data.folder / "out").mkdir()
+    for file in (data.folder / "data").rglob("*.png"):
+        shutil.copyfile(file, data.folder / "out" / file.name)
+    return Measured(data.execute(*QUORATE, "label", "out", "--model", RUN, "--next", "out.csv").seconds)
+
+
+def _program(command: tuple[str, ...], data: Set) -> Measured:
+    """It may write to `out` or `out.*`."""
+    _with_models(data).forget("out", *(file.name for file in data.folder.glob("out.*")))
+    return Measured(data.execute(*command).seconds)
+
+
+def _alternative(function: str) -> Measure:
+    return partial(_program, (*ALTERNATIVE, function))
+
+
 def _command(words: str, alternative: str = "", function: str = "") -> Row:
-    """A command, which may write to `out` or `out.*`. function: of `alternatives`."""
-
-    def timed(command: tuple[str, ...], data: Set) -> Measured:
-        _with_models(data).forget("out", *(file.name for file in data.folder.glob("out.*")))
-        return Measured(data.execute(*command).seconds)
-
-    theirs = partial(timed, (*ALTERNATIVE, function)) if function else None
-    return Row(f"quorate {words.split(maxsplit=1)[0]}", partial(timed, (*QUORATE, *words.split())), alternative, theirs)
+    """function: of `alternatives`."""
+    ours = partial(_program, (*QUORATE, *words.split()))
+    return Row(f"quorate {words.split(maxsplit=1)[0]}", ours, alternative, _alternative(function) if function else None)
 
 
 def _median(call: Call) -> Measured:
-    """Of the calls within REPEAT_S after the first one, and of at least one."""
+    """Of the calls within REPEAT_S after the first one, and of at least REPEATS."""
     call()
     seconds = list[float]()
-    while sum(seconds) < REPEAT_S:
+    while sum(seconds) < REPEAT_S or len(seconds) < REPEATS:
         began = time.perf_counter()
         call()
         seconds.append(time.perf_counter() - began)
@@ -103,13 +146,8 @@ def _python(prepare: Callable[[], Call]) -> Measure:
     return timed
 
 
-def _picture() -> Image.Image:
-    """One that no cache has."""
-    return Image.fromarray(np.random.default_rng().integers(256, size=(256, 256, 3), dtype=np.uint8))
-
-
 def _on_new_pictures(classify: Callable[[list[Image.Image]], object], count: int) -> Call:
-    return lambda: classify([_picture() for _ in range(count)])
+    return lambda: classify([picture() for _ in range(count)])
 
 
 def _on_new_texts(search: Callable[[str], object]) -> Call:
@@ -119,7 +157,20 @@ def _on_new_texts(search: Callable[[str], object]) -> Call:
 def _new_pictures(count: int) -> Row:
     ours = _python(lambda: _on_new_pictures(quorate.load(RUN).predict, count))
     theirs = _python(lambda: _on_new_pictures(alternatives.classifier(), count))
-    return Row(f"Result.predict, {count} new", ours, "open_clip", theirs, reads_set=False)
+    return Row(f"Result.predict, {count} new", ours, "transformers", theirs, needs_tower=True)
+
+
+def _trained_in_python(data: Set) -> Measured:
+    """Timed once, with all libraries loaded."""
+    owners = {
+        site.name: [(file, file.parent.name) for file in sorted(site.rglob("*.png"))]
+        for site in sorted((data.folder / "data").iterdir())
+    }
+    model = yaml.safe_load((data.folder / EXPERIMENT).read_text(encoding="utf-8"))["model"]
+    with tempfile.TemporaryDirectory() as folder, chdir(folder), mock.patch.dict(os.environ, data.environment):
+        began = time.perf_counter()
+        quorate.train(owners, model=model, verbose=False)
+        return Measured(time.perf_counter() - began)
 
 
 def _stored_features() -> Call:
@@ -129,13 +180,15 @@ def _stored_features() -> Call:
 
 def _jpeg() -> bytes:
     file = io.BytesIO()
-    _picture().save(file, "JPEG")
+    picture().save(file, "JPEG")
     return file.getvalue()
 
 
 def _batch() -> bytes:
-    files = [base64.b64encode(_jpeg()).decode() for _ in range(BATCH)]
-    return json.dumps({"inputs": [{"name": "image", "datatype": "BYTES", "shape": [BATCH], "data": files}]}).encode()
+    files = [base64.b64encode(_jpeg()).decode() for _ in range(NEW_PICTURES)]
+    return json.dumps(
+        {"inputs": [{"name": "image", "datatype": "BYTES", "shape": [len(files)], "data": files}]}
+    ).encode()
 
 
 def _post(connection: HTTPConnection, path: str, body: bytes) -> Any:
@@ -153,7 +206,7 @@ def _request(call: str, path: str, body: Callable[[], bytes]) -> Row:
             return _median(partial(_post, connection, path, body()))
 
     ours = partial(timed, (*QUORATE, "serve", RUN, "--host", "127.0.0.1", "--port"))
-    return Row(call, ours, "open_clip in Starlette", partial(timed, (*ALTERNATIVE, "served")), reads_set=False)
+    return Row(call, ours, "transformers in Starlette", partial(timed, (*ALTERNATIVE, "served")), needs_tower=True)
 
 
 ROWS = {
@@ -166,19 +219,31 @@ ROWS = {
     "review": _command(f"review {EXPERIMENT} --to out.csv", "scikit-learn, 5 folds", "reviewed"),
     "adapt": _command(f"adapt {RUN} data/site-0 --to out", "scikit-learn, 5 folds", "adapted"),
     "search": _command(f"search {RUN} data boat", "open_clip and FAISS", "searched"),
-    "export": replace(_command(f"export {RUN} --to out"), reads_set=False),
+    "label": Row("quorate label --next", _first_batch, "scikit-learn", _alternative("doubtful")),
+    "compare": Row("quorate compare", _compared),
+    "audit": _command(f"audit {RUN}"),
+    "first-check": Row("quorate check, empty cache", _first_check, needs_tower=True),
+    "predict-new": Row(
+        f"quorate predict, {NEW_PICTURES} new",
+        partial(_predicted_new, (*QUORATE, "predict", RUN, "new")),
+        "transformers",
+        partial(_predicted_new, (*ALTERNATIVE, "classified")),
+        needs_tower=True,
+    ),
+    "export": replace(_command(f"export {RUN} --to out"), needs_tower=True),
     "http-one": _request("POST /predict", "/predict", _jpeg),
-    "http-batch": _request(f"POST …/infer, {BATCH} images", f"/v2/models/{RUN}/infer", _batch),
+    "http-batch": _request(f"POST …/infer, {NEW_PICTURES} images", f"/v2/models/{RUN}/infer", _batch),
     "sites": Row("quorate submit, to version 1", sites.first_model),
-    "python-load": Row("quorate.load", _python(lambda: partial(quorate.load, RUN)), reads_set=False),
+    "python-load": Row("quorate.load", _python(lambda: partial(quorate.load, RUN)), needs_tower=True),
     "python-one": _new_pictures(1),
-    "python-batch": _new_pictures(BATCH),
+    "python-batch": _new_pictures(NEW_PICTURES),
     "python-cached": Row(
         "Result.predict, all cached",
         _python(lambda: partial(quorate.load(RUN).predict, sorted(Path("data").rglob("*.png")))),
         "scikit-learn",
         _python(_stored_features),
     ),
+    "python-train": Row("quorate.train", _trained_in_python, "scikit-learn", _python(lambda: alternatives.tuned)),
     "python-evaluate": Row(
         "quorate.evaluate",
         _python(lambda: partial(quorate.evaluate, quorate.load(RUN), "data")),

@@ -10,18 +10,29 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import product
 from pathlib import Path
 
 import click
+import numpy as np
+import yaml
+from PIL import Image
 
 from benchmarks.machine import ROOT
 from benchmarks.peers.processes import wait_for
+from benchmarks.timing.alternatives import SIGLIP
 from quorate.infra.local.free_ports import free_port
 
 QUORATE = (sys.executable, "-m", "quorate")
 ALTERNATIVE = (sys.executable, "-m", "benchmarks.timing.alternatives")
 EXPERIMENT, RUN = "experiment.yaml", "measured"
 STARTS_WITHIN_S = 180.0
+
+REAL_TOWER = "siglip"
+"""The name of a tiny set that the recommended backbone really encodes."""
+
+NEW_PICTURES = 16
+"""In that set's folder `new`. The server takes no more in a request."""
 
 
 @dataclass(frozen=True)
@@ -34,7 +45,7 @@ class Measured:
 
 @dataclass(frozen=True)
 class Set:
-    """folder: its name is IMAGES,CLASSES,OWNERS."""
+    """folder: its name is IMAGES,CLASSES,OWNERS, or REAL_TOWER."""
 
     folder: Path
 
@@ -90,11 +101,28 @@ def _listens(port: int) -> bool:
         return not probe.connect_ex(("127.0.0.1", port))
 
 
+def picture() -> Image.Image:
+    """One that no cache has."""
+    return Image.fromarray(np.random.default_rng().integers(256, size=(256, 256, 3), dtype=np.uint8))
+
+
+def write_pictures(folder: Path, count: int) -> None:
+    folder.mkdir(parents=True, exist_ok=True)
+    for number in range(count):
+        picture().save(folder / f"{number}.jpg")
+
+
+def _fill_for_real_tower(folder: Path) -> None:
+    import quorate
+
+    for owner, name in product(("north", "south"), ("boat", "house")):
+        write_pictures(folder / "data" / owner / name, 6)
+    experiment = quorate.init(folder / "data", backbone=SIGLIP)
+    (folder / EXPERIMENT).write_text(yaml.safe_dump(experiment), encoding="utf-8")
+
+
 def _fill(folder: Path) -> None:
     """Write the set, its features for the alternatives, and what `init` proposes with the set's own tower."""
-    import numpy as np
-    import yaml
-
     import quorate
     from benchmarks import made_up
     from quorate.data.encoding._statistics import image_features
@@ -111,4 +139,5 @@ def _fill(folder: Path) -> None:
 
 
 if __name__ == "__main__":
-    _fill(Path(sys.argv[1]))
+    given = Path(sys.argv[1])
+    (_fill_for_real_tower if given.name == REAL_TOWER else _fill)(given)

@@ -38,10 +38,14 @@ class _Sites(Federation):
         began = time.time()
         run = self.submit("timed", METHOD)
         self.command("watch", run)
-        lines = (self.folder / "runs" / run / "journal.jsonl").read_text(encoding="utf-8").splitlines()
-        events = [json.loads(line) for line in lines]
-        first = next(event for event in events if event["event"] == "committed" and event["version"] == 1)
-        return Measured(first["wall"] - began, f"all of it {events[-1]['wall'] - began:.1f} s")
+        first, *_, last = commit_times(self.folder / "runs" / run)
+        return Measured(first - began, f"the last after {last - began:.1f} s")
+
+
+def commit_times(run: Path) -> list[float]:
+    """When each trained version of a run was stored, as `time.time` counts."""
+    events = map(json.loads, (run / "journal.jsonl").read_text(encoding="utf-8").splitlines())
+    return [event["wall"] for event in events if event["event"] == "committed" and event["version"]]
 
 
 def first_model(data: Set) -> Measured:

@@ -1,8 +1,7 @@
 """Measures the work in the towers of SigLIP: `python -m benchmarks.tower IMAGES`, a folder with a folder per class.
 
-One thread works, and its CPU time counts. With bf16 instructions, Quorate and OpenVINO use them.
-Install `peft` and `openvino` for their figures. The first measurement encodes all images; after that it takes about a
-quarter of an hour. The figures go to benchmarks/results/tower/cpu.json.
+One thread works, and its CPU time counts. With bf16 instructions, Quorate uses them. Install `peft` for its figures.
+They go to benchmarks/results/tower/cpu.json. `benchmarks.tower.peers` has int8 beside other runtimes.
 """
 
 import os

@@ -1,33 +1,23 @@
-"""Files and class texts to features, beside open_clip and the runtimes that are installed."""
+"""Files and class texts to features, beside open_clip."""
 
-import json
-import os
-import subprocess
-import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import asdict
 from functools import partial
-from importlib.util import find_spec
 from pathlib import Path
 
-import numpy as np
 import torch
 from PIL import Image
 from torch.utils.flop_counter import FlopCounterMode
 
-from benchmarks.machine import ROOT, here
-from benchmarks.tower import files_script
-from benchmarks.tower.files_script import BATCH, CHOICE, ONNX, OPEN_CLIP, RUNTIMES, TRANSFORM
 from benchmarks.tower.timing import QUORATE, Row, Ways, clock_of, in_turn
-from quorate.compute.device import CPU
 from quorate.data.encoding.features import Features
-from quorate.models import _export
 from quorate.models._clip import Clip
-from quorate.schemas.base import Choice
 
 Tower = Callable[[torch.Tensor], torch.Tensor]
 Loop = Callable[[Sequence[Path]], torch.Tensor]
+
+BATCH = 32
+"""Images in a batch of the plain loop."""
 
 MAX_DISTANCE = {"fp32": 0.002, "bf16": 0.05}
 """Between the features of two ways, relative to their length."""
@@ -43,34 +33,17 @@ def plain_loop(clip: Clip, tower: Tower, paths: Sequence[Path], batch: int = BAT
     return torch.cat(features)
 
 
-def files(clip: Clip, paths: Sequence[Path], repetitions: int, *, runtimes: bool) -> Iterator[Row]:
-    """With a loaded model and an empty cache. runtimes: also ONNX Runtime and OpenVINO, on a CPU."""
+def files(clip: Clip, paths: Sequence[Path], repetitions: int) -> Iterator[Row]:
+    """With a loaded model and an empty cache."""
     with tempfile.TemporaryDirectory() as folder:
 
         def ours(some: Sequence[Path]) -> torch.Tensor:
             return Features(clip, Path(tempfile.mkdtemp(dir=folder))).images(some).features
 
-        loops: dict[str, Loop] = {QUORATE: ours, OPEN_CLIP: partial(plain_loop, clip, clip.image_tower())}
-        for name in _prepare_runtimes(clip, paths[0], Path(folder)) if runtimes and clip.device == CPU else ():
-            runtime = RUNTIMES[name][1](Path(folder, ONNX), _precision(clip))
-            loops[name] = partial(_from_numpy, runtime, Path(folder))
+        loops: dict[str, Loop] = {QUORATE: ours, "open_clip": partial(plain_loop, clip, clip.image_tower())}
         _check_agreement(clip, [loop(paths[:1]) for loop in loops.values()])  # which also warms them up
         ways = {name: partial(loop, paths) for name, loop in loops.items()}
         yield in_turn(f"{len(paths):,} files, {_precision(clip)}", ways, repetitions, clock_of(clip.device))
-
-
-def files_in_new_process(clip: Clip, backbone: Choice, paths: Sequence[Path]) -> Iterator[Row]:
-    """From the start of Python on. All ways run at the same time, so that they meet the same load."""
-    with tempfile.TemporaryDirectory() as name:
-        folder, where = Path(name), here()
-        (folder / CHOICE).write_text(backbone.model_dump_json(), encoding="utf-8")
-        _export.write(clip, folder / OPEN_CLIP)
-        ways = [QUORATE, OPEN_CLIP, *_prepare_runtimes(clip, paths[0], folder)]
-        program, arguments = [sys.executable, "-m", files_script.__name__], [name, _precision(clip), *map(str, paths)]
-        processes = {way: subprocess.Popen([*program, way, *arguments], cwd=ROOT) for way in ways}
-        seconds: dict[str, tuple[float, ...]] = {way: (_cpu_seconds(process),) for way, process in processes.items()}
-        _check_agreement(clip, [torch.from_numpy(np.load(folder / f"{way}.npy")) for way in ways])
-    yield Row(work=f"{len(paths):,} files, {_precision(clip)}, new process", seconds=seconds, where=where)
 
 
 def limit(clip: Clip, path: Path, repetitions: int) -> Iterator[Row]:
@@ -102,28 +75,8 @@ def class_texts(clip: Clip, count: int, repetitions: int) -> Iterator[Row]:
 
 
 def _precision(clip: Clip) -> str:
-    """That of Quorate and OpenVINO. The other peers have fp32."""
+    """That of Quorate. open_clip has fp32."""
     return clip.image_variant or "fp32"
-
-
-def _prepare_runtimes(clip: Clip, image: Path, folder: Path) -> list[str]:
-    """Write what the runtimes read into a folder. Returns the names of those that are installed."""
-    assert clip.transform is not None
-    (folder / TRANSFORM).write_text(json.dumps(asdict(clip.transform)), encoding="utf-8")
-    pixels = clip.preprocess(Image.open(image))[None]
-    torch.onnx.export(clip.image_tower(), (pixels,), folder / ONNX, input_names=["x"], verbose=False)
-    return [name for name, (package, _) in RUNTIMES.items() if find_spec(package)]
-
-
-def _from_numpy(runtime: files_script.Runtime, folder: Path, paths: Sequence[Path]) -> torch.Tensor:
-    return torch.from_numpy(files_script.with_runtime(runtime, folder, paths))
-
-
-def _cpu_seconds(process: "subprocess.Popen[bytes]") -> float:
-    before = sum(os.times()[2:4])
-    if process.wait():
-        raise subprocess.CalledProcessError(process.returncode, process.args)
-    return round(sum(os.times()[2:4]) - before, 3)
 
 
 def _check_agreement(clip: Clip, features: Sequence[torch.Tensor]) -> None:

@@ -10,7 +10,7 @@ from statistics import median
 import click
 
 from benchmarks.markdown import table
-from benchmarks.tower import encoding, lora, runs
+from benchmarks.tower import encoding, lora
 from benchmarks.tower.timing import QUORATE, SIGLIP, Row
 from quorate.compute.device import use_exact_arithmetic
 from quorate.infra import logs
@@ -24,11 +24,9 @@ IMAGES = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=P
 
 @dataclass(frozen=True)
 class Subject:
-    """What is measured: a backbone as an experiment names it and as it is loaded, and a folder with its files."""
+    """What is measured: a backbone, and image files."""
 
-    backbone: Choice
     clip: Clip
-    images: Path
     paths: list[Path]
 
 
@@ -36,17 +34,14 @@ Part = Callable[[Subject], Iterable[Row]]
 """Measures some lines of the table."""
 
 ON_CPU: dict[str, Part] = {
-    "predict": lambda s: runs.prediction(s.clip, s.backbone, s.images, s.paths[0], 9),
     "texts": lambda s: chain(*(encoding.class_texts(s.clip, count, 11) for count in (2, 10))),
-    "small": lambda s: encoding.files(s.clip, s.paths[:3], 5, runtimes=False),
-    "files": lambda s: encoding.files(s.clip, s.paths[:8], 3, runtimes=True),
-    "fresh": lambda s: encoding.files_in_new_process(s.clip, s.backbone, s.paths[:160]),
+    "small": lambda s: encoding.files(s.clip, s.paths[:3], 5),
+    "files": lambda s: encoding.files(s.clip, s.paths[:8], 3),
     "limit": lambda s: encoding.limit(s.clip, s.paths[0], 9),
     "lora": lambda s: chain(*(lora.last_blocks(s.clip, s.paths[:8], blocks, 3) for blocks in (1, 2))),
-    "second": lambda s: runs.second_run(s.clip, s.backbone, s.images, 3),
 }
-ON_GPU: dict[str, Part] = {name: part for name, part in ON_CPU.items() if name not in ("fresh", "limit")} | {
-    "files": lambda s: encoding.files(s.clip, s.paths[:1000], 3, runtimes=False),
+ON_GPU: dict[str, Part] = {name: part for name, part in ON_CPU.items() if name != "limit"} | {
+    "files": lambda s: encoding.files(s.clip, s.paths[:1000], 3),
     "lora": lambda s: lora.last_blocks(s.clip, s.paths[:256], 2, 3),
 }
 
@@ -56,7 +51,7 @@ def record(images: Path, parts: Mapping[str, Part], results: Path, backbone: Cho
     logs.setup("error")
     use_exact_arithmetic()
     paths = sorted(path for path in images.rglob("*") if path.suffix in (".jpg", ".png"))
-    subject = Subject(backbone, load("quorate.models", backbone), images, paths)
+    subject = Subject(load("quorate.models", backbone), paths)
     stored = json.loads(results.read_text(encoding="utf-8")) if results.exists() else {}
     for name, part in parts.items():
         stored[name] = [row.model_dump(mode="json") for row in part(subject)]

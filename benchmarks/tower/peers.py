@@ -24,9 +24,9 @@ from statistics import median
 import click
 import numpy as np
 import torch
+from numpy.typing import NDArray
 
 from benchmarks.markdown import table
-from benchmarks.tower.files_script import WITHOUT_TELEMETRY, Array, Runtime, onnx_runtime
 from benchmarks.tower.parts import IMAGES, RESULTS
 from benchmarks.tower.timing import QUORATE, Row, in_turn, siglip
 from quorate.data.encoding._statistics import UnitParts
@@ -47,6 +47,11 @@ BATCH = 4
 
 SMALL = 160
 
+WITHOUT_TELEMETRY = {"CI": "true", "NNCF_CI": "1"}
+"""OpenVINO and NNCF send none where they see a CI job. They have no other variable for that."""
+
+Array = NDArray[np.float32]
+Runtime = Callable[[Array], Array]
 Encode = Callable[[Sequence[Path]], Array]
 
 
@@ -95,13 +100,17 @@ def exported(clip: Clip, folder: Path, paths: Sequence[Path]) -> Path:
 
 
 def with_onnx_runtime(model: Path) -> Runtime:
-    """Its dynamic int8."""
+    """Its dynamic int8, with one thread for each batch."""
     file = model.with_name("dynamic.onnx")
     if not exists(file):
         quantization = import_module("onnxruntime.quantization")
         quantization.shape_inference.quant_pre_process(model, file)
         quantization.quantize_dynamic(file, file, ["MatMul", "Gemm"], per_channel=True)
-    return onnx_runtime(file, "")
+    onnxruntime = import_module("onnxruntime")
+    options = onnxruntime.SessionOptions()
+    options.intra_op_num_threads = 1
+    session = onnxruntime.InferenceSession(file, options, providers=["CPUExecutionProvider"])
+    return lambda x: np.asarray(session.run(None, {"x": x})[0])
 
 
 def with_openvino(model: Path, calibrating: Array) -> Runtime:

@@ -47,9 +47,9 @@ Figures = Iterator[tuple[str, torch.Tensor]]
 """For some images, whether something holds, under its name."""
 
 
-def features(files: Sequence[Path], precision: str) -> torch.Tensor:
+def features(files: Sequence[Path], precision: str, size: int | None = None) -> torch.Tensor:
     """With unit parts. Each precision has a cache of its own, so that none stands in for another."""
-    clip = siglip(precision)
+    clip = siglip(precision, size)
     assert (clip.image_variant or "fp32") == precision
     cache = settings.read().cache / ("" if precision == "fp32" else precision)
     rows = Features(WithStatistics(clip), cache).images(files).features
@@ -86,12 +86,17 @@ def figures(x: Mapping[str, torch.Tensor], y: torch.Tensor, texts: torch.Tensor)
     return {name: round(100 * float(torch.cat(parts).float().mean()), 3) for name, parts in found.items()}
 
 
-def measure(images: Path) -> dict[str, float]:
+def labelled(images: Path) -> tuple[list[Path], torch.Tensor, torch.Tensor]:
+    """The files of a set, their classes, and the weights of zero-shot."""
     files = find_images([images])[0]
     classes, y = np.unique([file.parent.name for file in files], return_inverse=True)
     exact = Features(siglip("fp32"), settings.read().cache)
-    texts = exact.scale() * exact.texts(classes.tolist(), Model().prompts)
-    return figures({name: features(files, name) for name in PRECISIONS}, torch.tensor(y), texts)
+    return files, torch.tensor(y), exact.scale() * exact.texts(classes.tolist(), Model().prompts)
+
+
+def measure(images: Path) -> dict[str, float]:
+    files, y, texts = labelled(images)
+    return figures({name: features(files, name) for name in PRECISIONS}, y, texts)
 
 
 def summary() -> str:

@@ -11,7 +11,6 @@ from click.testing import CliRunner
 from benchmarks import page
 from benchmarks.gpu import Card, Rate, line, measure, section
 from benchmarks.machine import here
-from benchmarks.tower import parts
 from quorate import __version__
 from quorate.learning.training import Recipe
 from scripts import bench_gpu
@@ -65,11 +64,10 @@ def test_the_rows_of_the_tower_run_on_a_gpu(tmp_path: Path, monkeypatch: pytest.
     monkeypatch.setattr("benchmarks.tower.timing.here", lambda: where)
     monkeypatch.setattr("benchmarks.tower.lora.find_spec", lambda _: None)
     monkeypatch.setattr("benchmarks.tower.lora.RECIPE", Recipe(epochs=1))
-    monkeypatch.delitem(parts.ON_GPU, "second")  # its new processes would not have the simulated GPU
     words = ["--device", "cpu", "--small", "--photos", str(photos), "--out", str(tmp_path / "found.json")]
     with simulated_gpu() as gpu:
         done = CliRunner().invoke(bench_gpu.main, words, catch_exceptions=False)
-    assert list(json.loads((tmp_path / "found.json").read_text())) == ["predict", "texts", "small", "files", "lora"]
+    assert list(json.loads((tmp_path / "found.json").read_text())) == ["texts", "small", "files", "lora"]
     assert "| 12 files, fp32 |" in done.output and not gpu.refused
 
 

@@ -44,7 +44,7 @@ def test_the_parts_run_with_a_bundled_model(tmp_path: Path, monkeypatch: pytest.
     monkeypatch.setattr(lora, "find_spec", lambda _: None)
     clip, paths = Tiny(Tiny.Params()), sorted(paint(tmp_path, per_class=1).rglob("*.png"))[:2]
     rows = [
-        *encoding.files(clip, paths, 1, runtimes=False),
+        *encoding.files(clip, paths, 1),
         *encoding.class_texts(clip, 2, 1),
         *encoding.limit(clip, paths[0], 1),
         *lora.last_blocks(clip, paths, 1, 1),
