@@ -4,10 +4,13 @@ A layer's graph is written straight from its weights, so no model is exported, c
 has its own scale for the weights. ONNX Runtime finds the range of the inputs in each call, so pass one image at a time.
 """
 
+import ctypes
+import os
 from contextlib import suppress
 from functools import reduce
 from math import gcd
 from typing import Any
+from weakref import WeakSet
 
 import numpy as np
 import onnx
@@ -29,6 +32,9 @@ OPERATOR_SETS = {"": 21, "com.microsoft": 1}
 
 Weights = tuple[torch.Tensor, torch.Tensor | None]
 """Of a linear layer: the matrix (N, K), and the bias (N,)."""
+
+_WITH_THREADS = WeakSet[nn.Module]()
+"""The layers that have threads of their own."""
 
 
 def linear(weights: Weights, *, threads: int = 1) -> nn.Module:
@@ -68,10 +74,17 @@ class OnnxLayer(nn.Module):
         options.enable_mem_pattern = False
         options.add_session_config_entry("session.use_env_allocators", "1")
         self._session = runtime.InferenceSession(model, options, providers=["CPUExecutionProvider"])
+        if threads > 1:
+            _WITH_THREADS.add(self)
 
     def forward(self, tokens: torch.Tensor, *_: object, **__: object) -> torch.Tensor:
         """An image tower has no mask, and its other arguments only repeat the tokens."""
         return torch.from_numpy(self._session.run(None, {INPUT: tokens.numpy()})[0])
+
+
+def _keep_for_ever() -> None:
+    """A forked process has none of the layers' threads. They still work, but freeing one would wait for its threads."""
+    ctypes.pythonapi.Py_IncRef(ctypes.py_object(list(_WITH_THREADS)))
 
 
 def _prepare_runtime() -> None:
@@ -80,6 +93,8 @@ def _prepare_runtime() -> None:
     memory = runtime.OrtMemoryInfo("Cpu", runtime.OrtAllocatorType.ORT_ARENA_ALLOCATOR, 0, runtime.OrtMemType.DEFAULT)
     with suppress(RuntimeError):  # or it may have made such a pool already
         runtime.create_and_register_allocator(memory, runtime.OrtArenaCfg({}))
+    if hasattr(os, "register_at_fork"):  # Windows does not fork
+        os.register_at_fork(after_in_child=_keep_for_ever)
 
 
 _prepare_runtime()

@@ -1,6 +1,8 @@
 """`precision: int8`: its products, its towers, and the machines on which it is used."""
 
 import pickle
+import subprocess
+import sys
 from copy import deepcopy
 from functools import partial
 
@@ -191,6 +193,27 @@ def test_all_threads_share_a_lone_image_and_give_it_the_bits_of_a_batch(tmp_path
     assert threads == {3}
     assert torch.equal(alone, together[0])
     assert features.missing(paths) == paths[1:]
+
+
+FORKS_A_WORKER = """
+import os, signal, sys, torch
+from quorate.models._onnx_layers import linear
+
+torch.set_num_threads(1)
+layer, x = linear((torch.randn(512, 512), None), threads=3), torch.randn(200, 512)
+before = layer(x)
+if not os.fork():
+    signal.alarm(60)
+    is_same = torch.equal(layer(x), before)
+    del layer
+    sys.exit(not is_same)
+sys.exit(os.waitstatus_to_exitcode(os.wait()[1]))
+"""
+
+
+@pytest.mark.slow
+def test_a_forked_worker_of_a_web_server_can_use_a_layer_with_threads_and_end():
+    assert subprocess.run([sys.executable, "-c", FORKS_A_WORKER], check=False).returncode == 0
 
 
 def test_int8_has_a_cache_of_its_own_and_fits_a_run_in_fp32(tmp_path):
