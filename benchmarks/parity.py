@@ -151,9 +151,9 @@ def main(root: Path | None, weights: Path | None, rounds: int, overrides: tuple[
     environment, folds = settings.read(), []
     experiments = {target: planned(root, target, rounds, [*more, *overrides]) for target in DOMAINS}
     first = experiments[DOMAINS[0]]  # the folds differ in who is held out alone
-    backbone = plan(first).backbone
+    plan(first)
     preflight.usable_owners(first, environment)
-    preflight.checked_features(backbone, environment)
+    preflight.backbone_fingerprint(first, environment)
     for target, made in experiments.items():
         fold, _ = run(target, made, rounds, environment.cache)
         folds.append(fold)

@@ -96,8 +96,8 @@ def _predicted_new(command: tuple[str, ...], data: Set) -> Measured:
 
 
 def _compared(data: Set) -> Measured:
-    _with_models(data).execute(*QUORATE, "run", EXPERIMENT, "--name", "other", "--set", "method=zero_shot")
-    return Measured(data.execute(*QUORATE, "compare", RUN, "other").seconds)
+    _with_models(data).execute(*QUORATE, "run", EXPERIMENT, "--name", "short", "--set", "rounds.versions=2")
+    return Measured(data.execute(*QUORATE, "compare", RUN, "short").seconds)
 
 
 def _first_batch(data: Set) -> Measured:
@@ -161,7 +161,7 @@ def _new_pictures(count: int) -> Row:
 
 
 def _trained_in_python(data: Set) -> Measured:
-    """Timed once, with all libraries loaded."""
+    """Timed once."""
     owners = {
         site.name: [(file, file.parent.name) for file in sorted(site.rglob("*.png"))]
         for site in sorted((data.folder / "data").iterdir())

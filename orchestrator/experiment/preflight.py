@@ -256,6 +256,12 @@ def checked_features(backbone: Backbone, environment: Settings) -> Features:
     return Features(backbone, environment.cache)
 
 
+def backbone_fingerprint(experiment: Experiment, environment: Settings) -> str:
+    """The fingerprint of an experiment's backbone, after that check. Raises PluginError, ConfigError."""
+    backbone = load_plugin("backbone", experiment.model.backbone, Backbone)
+    return checked_features(backbone, environment).backbone.fingerprint
+
+
 def unreadable_hint(experiment: Experiment) -> str:
     """What to do about an image that cannot be read; empty if the data set cannot leave it out."""
     if experiment.data is None:

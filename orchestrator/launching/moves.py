@@ -98,7 +98,7 @@ def _check(known: Experiment, moved: Experiment, commits: Commits, environment: 
     if is_guess and len(unchecked) == len(changed) and is_doubtful:
         raise ConfigError("nothing shows that the project has moved")
     if setting:
-        _check_models(changed, moved, setting, commits)
+        _check_models(changed, moved, setting, commits, environment)
     if last and any(key.startswith(DATA) for key in changed):
         preflight.check_moved_data(as_begun(moved, last, part_named), last, commits.blobs, environment)
 
@@ -108,12 +108,14 @@ def _changed(known: Experiment, moved: Experiment) -> Places:
     return {key: path for key, path in places_of(moved).items() if path != before[key]}
 
 
-def _check_models(changed: Places, moved: Experiment, setting: Setting, commits: Commits) -> None:
+def _check_models(
+    changed: Places, moved: Experiment, setting: Setting, commits: Commits, environment: Settings
+) -> None:
     sha256 = first(commits.beginning(), ContinuedEvent).sha256
     if START in changed and sha256 and starting_model.read(changed[START]).facts.first_sha256 != sha256:
         raise ConfigError("there is another model")
     has_weights = any(key.startswith(BACKBONE) for key in changed)
-    if has_weights and preflight.backbone_fingerprint(moved) != setting.fingerprint:
+    if has_weights and preflight.backbone_fingerprint(moved, environment) != setting.fingerprint:
         raise ConfigError("there are other weights")
 
 

@@ -113,7 +113,7 @@ class _Inputs:
         e = plan.experiment
         self._images = self._images or self._of_images(e)
         if (backbone := canonical(e.model.backbone)) not in self._weights:
-            self._weights[backbone] = preflight.backbone_fingerprint(e)
+            self._weights[backbone] = preflight.backbone_fingerprint(e, self.environment)
         yield from (self._images, self._weights[backbone])
         yield from map(self._content, preflight.public_images(plan, self.environment))
         named = (e.start_from, *(value for _, value in leaves(e.method.params)))

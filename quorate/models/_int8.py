@@ -4,7 +4,7 @@ The tower's own code still runs, so any size of input works, and so do inner blo
 its MLPs and other linear layers go to ONNX Runtime. Nothing is calibrated, so a feature depends on no other image.
 
 Features can differ between kinds of processor, because a difference in the last bit can change a rounding. They all
-share one cache. The quantised weights take one more byte each, which is 85 MB for SigLIP.
+share one cache. The quantised weights take two more bytes each, which is 170 MB for SigLIP.
 """
 
 from collections.abc import Callable, Mapping

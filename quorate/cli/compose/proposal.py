@@ -105,8 +105,8 @@ def proposing(experiment: Path, host_folder: Path) -> Iterator[None]:
 
 def download_model(experiment: Path) -> None:
     """Put the experiment's backbone into the workers' cache."""
-    from quorate.orchestrator.experiment.loader import plan, read_experiment  # noqa: PLC0415
-    from quorate.orchestrator.experiment.preflight import checked_features  # noqa: PLC0415
+    from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+    from quorate.orchestrator.experiment.preflight import backbone_fingerprint  # noqa: PLC0415
 
     logs.setup("error")
-    checked_features(plan(read_experiment(experiment)).backbone, settings.read())
+    backbone_fingerprint(read_experiment(experiment), settings.read())

@@ -41,6 +41,7 @@ class Predictor:
     def __init__(self, model: Classifier, description: str = "") -> None:
         self.model, self.description = model, description
         first = _first_answer(model)
+        _first_answer(model, copies=2)  # a batch may have layers of its own, for which no request should wait
         self.flags = tuple(flag for flag in ("unfamiliar", "unsure") if getattr(first, flag) is not None)
         self._batch = model.features.backbone.image_batch * torch.get_num_threads()
         self._waiting: SimpleQueue[tuple[torch.Tensor, Future[Answer | Unreadable]]] = SimpleQueue()
@@ -140,12 +141,12 @@ def _readable[T](results: Sequence[T | Unreadable]) -> list[T]:
     return [result for result in results if not isinstance(result, Unreadable)]
 
 
-def _first_answer(model: Classifier) -> Answer:
+def _first_answer(model: Classifier, copies: int = 1) -> Answer:
     """The answer for a grey image. Raises ConfigError."""
     file = io.BytesIO()
     Image.new("RGB", (64, 64), "grey").save(file, "PNG")
     pixels = pixels_of(model, file.getvalue())
-    answer = pixels if isinstance(pixels, Unreadable) else answers_to_pixels(model, [pixels])[0]
+    answer = pixels if isinstance(pixels, Unreadable) else answers_to_pixels(model, [pixels] * copies)[0]
     if isinstance(answer, Unreadable):
         raise ConfigError(f"the model cannot classify a grey test image: {answer.why}")
     return answer
