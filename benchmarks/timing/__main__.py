@@ -22,7 +22,7 @@ def timed_table(rows: list[Row], sets: list[Set]) -> str:
     for data in sets:
         data.prepare()
     heads = [f"{data.folder.name}: {who}" for data in sets for who in ("Quorate", "alternative")]
-    lines = [[f"`{row.call}`", row.alternative, *(cell for data in sets for cell in cells(row, data))] for row in rows]
+    lines = [[row.label, row.alternative, *(cell for data in sets for cell in cells(row, data))] for row in rows]
     return table(["call", "alternative", *heads], lines)
 
 

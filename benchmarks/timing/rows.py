@@ -55,6 +55,12 @@ class Row:
     theirs: Measure | None = None
     needs_tower: bool = False
 
+    @property
+    def label(self) -> str:
+        """The call in Markdown. What follows a comma is no code."""
+        code, comma, remark = self.call.partition(",")
+        return f"`{code}`{comma}{remark}"
+
 
 def _trained(data: Set) -> Measured:
     data.forget("runs", ".quorate")

@@ -12,7 +12,7 @@ from benchmarks.timing.rows import ROWS
 
 def test_the_manual_has_every_row():
     page = (Path(__file__).parents[2] / "docs/reference/timings.md").read_text(encoding="utf-8")
-    assert [row.call for row in ROWS.values() if f"| `{row.call}` |" not in page] == []
+    assert [row.call for row in ROWS.values() if f"| {row.label} |" not in page] == []
 
 
 @pytest.mark.slow
