@@ -29,6 +29,18 @@ def predict(client):
     return client.post("/predict", content=coloured("blue"), headers={"Connection": "close"}).status_code
 
 
+def test_it_has_encoded_a_lone_image_and_a_batch_before_it_is_ready(run, monkeypatch):  # noqa: F811
+    model, sizes = opened(run), set()
+
+    def noted(backbone, batch):
+        sizes.add(len(batch))
+        return WORKING(backbone, batch)
+
+    monkeypatch.setattr(ToyBackbone, "encode_images", noted)
+    with served(model):
+        assert sizes == {1, 2}
+
+
 @pytest.mark.parametrize(("fault", "status"), [(failing, 500), (not_finite, 400)])
 def test_after_a_lasting_fault_it_is_not_ready_until_the_model_works_again(run, monkeypatch, fault, status):  # noqa: F811
     with served(opened(run)) as client:
