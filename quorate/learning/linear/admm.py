@@ -102,8 +102,10 @@ class Regression:
         images, (_, covariance) = gram[-1, -1], mean_and_covariance(gram)
         on_bias = BIAS_PENALTY * torch.outer(gram[-1] / images, gram[-1] / images)
         for penalty in penalties:
-            rho, plain = penalty.rho / step, penalty.diagonal(covariance.diagonal(), images, standardised=standardised)
-            matrix, pulled = torch.add(on_bias, gram, alpha=rho), start * plain
+            rho = penalty.rho / step
+            plain = penalty.diagonal(covariance.diagonal(), images, standardised=standardised)
+            pulled = start * plain
+            matrix = torch.add(on_bias, gram, alpha=rho)
             matrix.diagonal().add_(plain)
             if penalty.whitened:
                 matrix[:-1, :-1].add_(covariance, alpha=penalty.whitened)

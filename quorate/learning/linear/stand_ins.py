@@ -82,9 +82,9 @@ def advanced(
     kept = {name: server[OWN + name] for name in names if OWN + name in server}
     # The mean of a class comes from all its earlier images. If some are still there, the folds test on them.
     folds = torch.where(counts[examples.y] > 0, DELIVERED_ONLY, NO_FOLD) if solver.models > 1 else None
-    changes, targets, _ = solver.advance(heads, examples, torch.arange(len(examples)), weights, kept, folds=folds)
-    products = {name: change.double() + server.get(OWN + name, 0.0) for name, change in changes.items()}
-    return server | {OWN + name: tensor for name, tensor in (targets | products).items()}
+    step = solver.advance(heads, examples, torch.arange(len(examples)), weights, kept, folds=folds)
+    products = {name: change.double() + server.get(OWN + name, 0.0) for name, change in step.products.items()}
+    return server | {OWN + name: tensor for name, tensor in (step.targets | products).items()}
 
 
 def included(server: Tensors, grams: admm.Parts) -> tuple[Tensors, admm.Parts]:
