@@ -8,10 +8,10 @@ import math
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Annotated, Protocol
 
 import torch
-from pydantic import TypeAdapter, ValidationError
+from pydantic import PlainSerializer, TypeAdapter, ValidationError
 
 from quorate.compute.tensors import Tensors, below, metadata, omit, pack, prefixed, size, unpack
 from quorate.learning.method import Client, State, Update
@@ -68,6 +68,11 @@ class EncodedUpdate:
     private: Tensors
 
 
+def _fixed_width(encodes: int) -> str:
+    """The count depends on a worker's cache. The size of an update, and so the traffic of a run, must not."""
+    return f"{encodes:09d}"
+
+
 @dataclass(frozen=True)
 class Label:
     """The metadata of an update blob. encodes: how many images the backbone encoded for it."""
@@ -76,7 +81,7 @@ class Label:
     weight: float
     metrics: dict[str, float]
     private: BlobRef | None
-    encodes: int
+    encodes: Annotated[int, PlainSerializer(_fixed_width)]
 
 
 def encode_update(
@@ -115,7 +120,7 @@ def write_update(packed: Tensors, label: Label) -> bytes:
             "weight": repr(label.weight),
             "metrics": canonical(label.metrics).decode(),
             "private": _PRIVATE.dump_json(label.private).decode(),
-            "encodes": str(label.encodes),
+            "encodes": _fixed_width(label.encodes),
         },
     )
 

@@ -205,6 +205,11 @@ def test_a_label_carries_private_state_by_reference(codec: Codec) -> None:
     assert open_update(write_update({}, label), codec)[1] == label
 
 
+def test_the_size_of_an_update_does_not_depend_on_what_was_cached() -> None:
+    blobs = [write_update({}, Label("a", 1.0, {}, None, 10**digits - 1)) for digits in range(10)]
+    assert len(set(map(len, blobs))) == 1
+
+
 def _claiming(size: int) -> bytes:
     entry = {"dtype": "F32", "shape": [size // 4], "data_offsets": [0, size]}
     return _file({"w": entry, "__metadata__": {}})

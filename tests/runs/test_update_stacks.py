@@ -11,7 +11,7 @@ from quorate.compute.tensors import metadata, pack, unpack
 from quorate.infra.object_store import blobs
 from quorate.learning.codecs.raw import Raw
 from quorate.learning.pipeline import Label
-from quorate.learning.update_stack import Row, open_stack, write_stack
+from quorate.learning.update_stack import Row, open_stack, read_labels, write_stack
 from quorate.orchestrator.engine.core.decide import training
 from quorate.orchestrator.engine.effects import stacks
 from quorate.orchestrator.experiment.loader import plan
@@ -79,6 +79,13 @@ def test_updates_that_are_needed_one_by_one_are_not_stacked(tmp_path, uploads, c
     outcome = run(together(tmp_path, **{"rounds": {**TOGETHER, "versions": 1}} | changes), tmp_path)
     assert len(events(outcome.events, "accepted")) == 4
     assert keys.STACK not in {Path(key).stem for key in uploads}
+
+
+def test_the_size_of_a_stack_does_not_depend_on_what_was_cached():
+    labels = [Label("a", 1.0, {}, None, 10**digits - 1) for digits in range(10)]
+    blobs = [write_stack([Row(label, {"w": torch.ones(2)})], Raw(Raw.Params()), torch.Generator()) for label in labels]
+    assert len(set(map(len, blobs))) == 1
+    assert [read_labels(blob) for blob in blobs] == [[label] for label in labels]
 
 
 def changed_rows(monkeypatch, change: Callable[[Row], Row | None]) -> None:
