@@ -145,7 +145,7 @@ def classifier() -> Callable[[list[Any]], Any]:
 def classified() -> Any:
     from PIL import Image
 
-    return classifier()([Image.open(file) for file in Path("new").iterdir()])
+    return classifier()([Image.open(file) for file in Path("new").rglob("*.jpg")])
 
 
 def served(port: str) -> None:

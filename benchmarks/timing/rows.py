@@ -23,6 +23,7 @@ from PIL import Image
 
 import quorate
 from benchmarks.timing import alternatives, sites
+from benchmarks.timing.alternatives import SIGLIP
 from benchmarks.timing.sets import (
     ALTERNATIVE,
     EXPERIMENT,
@@ -32,6 +33,7 @@ from benchmarks.timing.sets import (
     RUN,
     Measured,
     Set,
+    once,
     picture,
     write_pictures,
 )
@@ -96,9 +98,23 @@ def _first_check(data: Set) -> Measured:
     return Measured(data.execute(*QUORATE, "check", EXPERIMENT).seconds)
 
 
-def _predicted_new(command: tuple[str, ...], data: Set) -> Measured:
-    write_pictures(_with_models(data).folder / "new", NEW_PICTURES)
+def _first_demo(_: Set) -> Measured:
+    with tempfile.TemporaryDirectory() as folder:
+        return Measured(Set(Path(folder)).execute(*QUORATE, "demo").seconds)
+
+
+def _program_on_new_files(command: tuple[str, ...], data: Set) -> Measured:
+    _with_models(data).forget("new")
+    for name in ("boat", "house"):
+        write_pictures(data.folder / "new" / name, NEW_PICTURES // 2)
+    (data.folder / "site.yaml").write_text("data: {name: folder, params: {root: new}}\n", encoding="utf-8")
     return Measured(data.execute(*command).seconds)
+
+
+def _command_on_new_files(*words: str) -> Row:
+    ours = partial(_program_on_new_files, (*QUORATE, *words))
+    theirs = partial(_program_on_new_files, (*ALTERNATIVE, "classified"))
+    return Row(f"quorate {words[0]}, {NEW_PICTURES} new", ours, "transformers", theirs, needs_tower=True)
 
 
 def _compared(data: Set) -> Measured:
@@ -136,9 +152,7 @@ def _median(call: Call) -> Measured:
     call()
     seconds = list[float]()
     while sum(seconds) < REPEAT_S or len(seconds) < REPEATS:
-        began = time.perf_counter()
-        call()
-        seconds.append(time.perf_counter() - began)
+        seconds.append(once(call).seconds)
     return Measured(statistics.median(seconds))
 
 
@@ -174,9 +188,7 @@ def _trained_in_python(data: Set) -> Measured:
     }
     model = yaml.safe_load((data.folder / EXPERIMENT).read_text(encoding="utf-8"))["model"]
     with tempfile.TemporaryDirectory() as folder, chdir(folder), mock.patch.dict(os.environ, data.environment):
-        began = time.perf_counter()
-        quorate.train(owners, model=model, verbose=False)
-        return Measured(time.perf_counter() - began)
+        return once(partial(quorate.train, owners, model=model, verbose=False))
 
 
 def _stored_features() -> Call:
@@ -228,17 +240,16 @@ ROWS = {
     "label": Row("quorate label --next", _first_batch, "scikit-learn", _alternative("doubtful")),
     "compare": Row("quorate compare", _compared),
     "audit": _command(f"audit {RUN}"),
+    "runs": _command("runs"),
+    "demo": Row("quorate demo, empty cache", _first_demo, needs_tower=True),
     "first-check": Row("quorate check, empty cache", _first_check, needs_tower=True),
-    "predict-new": Row(
-        f"quorate predict, {NEW_PICTURES} new",
-        partial(_predicted_new, (*QUORATE, "predict", RUN, "new")),
-        "transformers",
-        partial(_predicted_new, (*ALTERNATIVE, "classified")),
-        needs_tower=True,
-    ),
+    "predict-new": _command_on_new_files("predict", RUN, "new"),
+    "encode": _command_on_new_files("encode", SIGLIP),
     "export": replace(_command(f"export {RUN} --to out"), needs_tower=True),
     "http-one": _request("POST /predict", "/predict", _jpeg),
     "http-batch": _request(f"POST …/infer, {NEW_PICTURES} images", f"/v2/models/{RUN}/infer", _batch),
+    "up": Row("quorate up, until it is ready", sites.coordinator_ready),
+    "join": Row("quorate join, until the site is online", sites.site_online),
     "sites": Row("quorate submit, to version 1", sites.first_model),
     "python-load": Row("quorate.load", _python(lambda: partial(quorate.load, RUN)), needs_tower=True),
     "python-one": _new_pictures(1),

@@ -7,7 +7,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import product
@@ -32,7 +32,7 @@ REAL_TOWER = "siglip"
 """The name of a tiny set that the recommended backbone really encodes."""
 
 NEW_PICTURES = 16
-"""In that set's folder `new`. The server takes no more in a request."""
+"""In that set's folder `new`, which is also a site's. The server takes no more in a request."""
 
 
 @dataclass(frozen=True)
@@ -41,6 +41,12 @@ class Measured:
 
     seconds: float
     note: str = ""
+
+
+def once(call: Callable[[], object]) -> Measured:
+    began = time.perf_counter()
+    call()
+    return Measured(time.perf_counter() - began)
 
 
 @dataclass(frozen=True)

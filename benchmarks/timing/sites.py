@@ -1,16 +1,17 @@
-"""A run at real sites on this machine, which are warm and have their features cached."""
+"""A coordinator and real sites on this machine. Their features are cached."""
 
 import json
 import tempfile
 import time
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import yaml
 
 from benchmarks.machine import ROOT
 from benchmarks.stragglers.federation import STARTS_WITHIN_S, Federation
-from benchmarks.timing.sets import EXPERIMENT, Measured, Set
+from benchmarks.timing.sets import EXPERIMENT, Measured, Set, once
 
 METHOD = "logistic"
 
@@ -23,8 +24,13 @@ class _Sites(Federation):
         self.env |= data.environment
         self._model = yaml.safe_load((data.folder / EXPERIMENT).read_text(encoding="utf-8"))["model"]
 
-    def start(self) -> None:
+    def up(self) -> None:
         self.coordinator = self._start_coordinator()
+
+    def join_first_site(self) -> None:
+        self._join(self.sites[:1])
+
+    def warm_up(self) -> None:
         self._join(self.sites)
         self._write_experiment(METHOD)
         file = self.folder / f"{METHOD}.yaml"
@@ -48,7 +54,26 @@ def commit_times(run: Path) -> list[float]:
     return [event["wall"] for event in events if event["event"] == "committed" and event["version"]]
 
 
-def first_model(data: Set) -> Measured:
+@contextmanager
+def _sites(data: Set) -> Iterator[_Sites]:
     with tempfile.TemporaryDirectory(prefix="quorate-") as root, closing(_Sites(data, Path(root))) as sites:
-        sites.start()
+        yield sites
+
+
+def coordinator_ready(data: Set) -> Measured:
+    with _sites(data) as sites:
+        return once(sites.up)
+
+
+def site_online(data: Set) -> Measured:
+    """The time includes the `quorate site list` that shows it."""
+    with _sites(data) as sites:
+        sites.up()
+        return once(sites.join_first_site)
+
+
+def first_model(data: Set) -> Measured:
+    with _sites(data) as sites:
+        sites.up()
+        sites.warm_up()
         return sites.timed_run()
