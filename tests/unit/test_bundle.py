@@ -204,8 +204,8 @@ def test_it_holds_no_path_of_an_adapters_own_backbone(
         mini = {"name": "open_clip", "params": {"model": f"local-dir:{saved_to}"}}
     params = {"adapters": {"all": {}, "own": {"backbone": mini, "clients": ["flat-0"]}}}
     asked = experiment(
-        folder / "images", method={"name": method, "params": params}, model={}, rounds=ROUNDS,
-        public={"name": "shapes", "params": {"per_class": 3}},
+        folder / "images", method={"name": method, "params": params}, model={"backbone": {"name": "tiny"}},
+        rounds=ROUNDS, public={"name": "shapes", "params": {"per_class": 3}},
     )  # fmt: skip
     run = run_folder.save(embedded.run(asked, tmp_path), asked, tmp_path / "runs")
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{tmp_path / 'blobs'}")
