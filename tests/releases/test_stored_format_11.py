@@ -21,7 +21,18 @@ from quorate.schemas.migrations.private_solvers import EARLIER_SOLVER
 from quorate.schemas.migrations.sums import MASKED_FOLDS
 from tests.support.labelling import rows_of
 from tests.support.objectives import command
-from tests.support.stored_format_11 import FILES, IMAGE, SAMPLE, SITES, assert_answers, open_simulations, open_sites
+from tests.support.stored_format_11 import (
+    FILES,
+    IMAGE,
+    SAMPLE,
+    SITES,
+    assert_answers,
+    assert_says,
+    fail_if_paused,
+    open_simulations,
+    open_sites,
+    spent,
+)
 from tests.support.stored_samples import open_sample
 
 PRIVATE = ("plain-private", "0.39-private")
@@ -40,28 +51,6 @@ def without_private(names):
 @pytest.fixture
 def expected(name, tmp_path, monkeypatch):
     return open_simulations([name], tmp_path, monkeypatch)
-
-
-def assert_says(found, then, path="report"):
-    """Every value of then is still there. Later releases may add keys, and reword warnings."""
-    if isinstance(then, dict):
-        for key in then.keys() - {"warnings"}:
-            assert_says(found[key], then[key], f"{path}.{key}")
-    elif isinstance(then, list):
-        assert len(found) == len(then), path
-        for number, pair in enumerate(zip(found, then, strict=True)):
-            assert_says(*pair, f"{path}.{number}")
-    else:
-        assert found == (pytest.approx(then, abs=1e-6) if isinstance(then, float) else then), path
-
-
-def spent(line):
-    return [line["run"], line["experiment"], line["charged"], line["sent"].get("update"), line["sent"].get("refusal")]
-
-
-def fail_if_paused(event):
-    """The run would wait for a week."""
-    assert event.event != "paused", event.facts
 
 
 def split_of(run):

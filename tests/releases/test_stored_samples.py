@@ -20,11 +20,12 @@ FORMATS = {
     9: ("cbbf57c5", "0.37.0", "runs_of_0_37", "test_stored_from_init"),
     10: ("327ab01f", "0.38.0", "runs_of_0_38", "test_stored_from_init"),
     11: ("6aef4b13", "0.39.0", "runs_of_0_39", "test_stored_format_11"),
+    12: ("c5c30ad1", "0.40.0", "runs_of_0_40", "test_stored_format_12"),
 }
 """The commit, its version, the sample, and the tests that open it."""
 
 
-@pytest.mark.parametrize("number", range(1, 12))
+@pytest.mark.parametrize("number", FORMATS)
 def test_a_format_has_a_sample_from_its_commit(number):
     commit, version, sample, tests = FORMATS[number]
     assert commit in (HERE / f"{tests}.py").read_text()

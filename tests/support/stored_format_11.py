@@ -67,5 +67,27 @@ def assert_answers(model: str, expected: dict[str, float], image: str = IMAGE) -
     assert {rank["class"]: rank["probability"] for rank in answer["top"]} == pytest.approx(expected, rel=0.01, abs=0)
 
 
+def assert_says(found, then, path="report"):
+    """Every value of then is still there. Later releases may add keys, and reword warnings."""
+    if isinstance(then, dict):
+        for key in then.keys() - {"warnings"}:
+            assert_says(found[key], then[key], f"{path}.{key}")
+    elif isinstance(then, list):
+        assert len(found) == len(then), path
+        for number, pair in enumerate(zip(found, then, strict=True)):
+            assert_says(*pair, f"{path}.{number}")
+    else:
+        assert found == (pytest.approx(then, abs=1e-6) if isinstance(then, float) else then), path
+
+
+def spent(line):
+    return [line["run"], line["experiment"], line["charged"], line["sent"].get("update"), line["sent"].get("refusal")]
+
+
+def fail_if_paused(event):
+    """The run would wait for a week."""
+    assert event.event != "paused", event.facts
+
+
 def _settings(file: Path) -> dict[str, Any]:
     return {key: value for key, value in yaml.safe_load(file.read_text()).items() if key in ("policy", "key_holder")}
