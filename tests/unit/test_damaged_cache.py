@@ -1,0 +1,62 @@
+"""A cache with a bad page is named and mended, and keeps the values of its other pages."""
+
+import random
+
+import pytest
+from structlog.testing import capture_logs
+
+from quorate.data.feature_cache.sqlite_store import SqliteStore
+from quorate.schemas.errors import StoreError
+
+PAGE = 4096
+SIZE = 500
+VALUES = {f"image:{number:064}": random.Random(number).randbytes(SIZE) for number in range(120)}
+
+
+@pytest.fixture
+def store(tmp_path):
+    store = SqliteStore(tmp_path / "x.sqlite", durable=False)
+    store.write(VALUES)
+    return store
+
+
+def read(store):
+    with store.reading() as read_:
+        return read_(iter(VALUES), SIZE)
+
+
+def zero_a_page_of_rows(store):
+    data = store.path.read_bytes()
+    start = data.index(list(VALUES.values())[60]) // PAGE * PAGE
+    store.path.write_bytes(data[:start] + bytes(PAGE) + data[start + PAGE :])
+
+
+@pytest.mark.parametrize("junk", [bytes(PAGE), random.Random(0).randbytes(PAGE)], ids=["zeros", "noise"])
+@pytest.mark.parametrize("is_read_first", [True, False])
+def test_whichever_page_is_bad_all_values_can_be_kept_again(store, junk, is_read_first):
+    whole = store.path.read_bytes()
+    for start in range(0, len(whole), PAGE):
+        store.path.write_bytes(whole[:start] + junk + whole[start + PAGE :])
+        if is_read_first:
+            assert read(store).items() <= VALUES.items()
+        assert store.write(VALUES) == read(store) == VALUES
+        assert store.count_by_kind() == {"image": len(VALUES)}
+
+
+def test_the_file_is_named_once_and_loses_little_more_than_that_page(store):
+    store.path.chmod(0o660)
+    zero_a_page_of_rows(store)
+    with capture_logs() as said, store.reading() as of_another_process:
+        kept = read(store)
+        assert of_another_process(VALUES, SIZE) == kept
+    assert [line["file"] for line in said] == [str(store.path)]
+    assert 0 < len(VALUES) - len(kept) <= PAGE // SIZE + 2
+    assert store.path.stat().st_mode & 0o777 == 0o660
+
+
+def test_a_bad_page_is_seen_by_a_count_and_does_not_prevent_clearing(store):
+    zero_a_page_of_rows(store)
+    with pytest.raises(StoreError):
+        store.count_by_kind()
+    store.clear()
+    assert store.count_by_kind() == {}
