@@ -8,17 +8,13 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 
 from quorate.data.findings import examples
 from quorate.data.multimaps import lists_by_key
-from quorate.data.reading.label_log import MIXED_UP, UNDO_THE_SORT, LoggedPlaces
+from quorate.data.reading.label_log import FEW_ROWS, FEW_SHARE, MIXED_UP, UNDO_THE_SORT, LoggedPlaces
 from quorate.data.reading.table_paths import TablePaths
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.schemas.errors import DataError
 from quorate.use.labelling.events import Entry, Event, Picture, Row
 from quorate.use.labelling.labels import Labels
 from quorate.use.labelling.table import LabelTable, Line
-
-FEW_ROWS = 3
-FEW_SHARE = 0.1
-"""If more rows than both of these are missing, the table was filtered or cut off, and nobody has deleted them."""
 
 
 class Edits:

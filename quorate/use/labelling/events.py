@@ -64,11 +64,12 @@ class Event(Frozen):
     | move | | of files |
     | rename | | of classes |
     | batch | a labeller | |
+    | mend | | refers to the digest of a damaged line, after the table has made up for it |
     """
 
     model_config = ConfigDict(extra="ignore")
 
-    kind: Literal["answer", "undo", "import", "edit", "move", "rename", "batch"]
+    kind: Literal["answer", "undo", "import", "edit", "move", "rename", "batch", "mend"]
     id: str = Field(default_factory=lambda: f"r{secrets.token_hex(6)}")  # the letter keeps it text in a spreadsheet
     time_s: int = Field(default_factory=lambda: int(time.time()))
     by: str = ""

@@ -8,13 +8,13 @@ from contextlib import contextmanager, suppress
 from io import FileIO
 from pathlib import Path
 
-from pydantic import ValidationError
-
+from quorate.data.reading.label_log import checked, with_checksum
 from quorate.infra.disk.file_locks import wait_for_lock
 from quorate.infra.disk.file_status import exists, is_dir
 from quorate.infra.disk.files import os_errors
 from quorate.infra.disk.user_files import is_read_only
 from quorate.schemas.advice import Flag, advise
+from quorate.schemas.base import digest
 from quorate.schemas.errors import ConfigError, StoreError
 from quorate.use.labelling.events import Event
 
@@ -36,7 +36,10 @@ def is_named(file: FileIO, path: Path) -> bool:
 
 
 class LogFile:
-    """Reads and appends events while it is `locked`. All threads may call it. Raises ConfigError."""
+    """Reads and appends events while it is `locked`. All threads may call it. Raises ConfigError.
+
+    damaged: the numbers of the lines that are no event and are not mended yet, by their digests.
+    """
 
     def __init__(self, table: Path) -> None:
         self.path = beside(table, "log")
@@ -50,6 +53,8 @@ class LogFile:
         self._lock = threading.RLock()
         self._file: FileIO | None = None
         self._end = 0
+        self._lines = 0
+        self.damaged: dict[str, int] = {}
 
     @contextmanager
     def locked(self) -> Iterator[list[Event]]:
@@ -69,7 +74,7 @@ class LogFile:
     def append(self, event: Event) -> None:
         """Save an event whole, or not at all. Raises StoreError."""
         assert self._file
-        line = event.model_dump_json(exclude_defaults=True).encode() + b"\n"
+        line = with_checksum(event.model_dump_json(exclude_defaults=True).encode()) + b"\n"
         with os_errors(StoreError, f"cannot save in {self.path.parent}", hint="make room, and try again"):
             try:
                 rest = memoryview(line)
@@ -80,6 +85,13 @@ class LogFile:
                 self._file.truncate(self._end)
                 raise
         self._end += len(line)
+        self._lines += 1
+
+    def note_mended(self) -> None:
+        """Save that the damaged lines need no more attention. Raises StoreError."""
+        for line in list(self.damaged):
+            self.append(Event(kind="mend", refers_to=line))
+            del self.damaged[line]
 
     def _open(self) -> FileIO:
         while True:
@@ -94,7 +106,7 @@ class LogFile:
             file.close()
 
     def _read(self, file: FileIO) -> list[Event]:
-        """A kill can cut off only a line that was not confirmed yet. Such a line is ended, and passed over."""
+        """A line that a kill or a copy has cut off is ended, and counts as damaged."""
         with os_errors(StoreError, f"cannot read {self.path}"):
             size = file.seek(0, os.SEEK_END)
             if size < self._end:
@@ -107,15 +119,22 @@ class LogFile:
             if data and not data.endswith(b"\n"):
                 file.write(b"\n")
             self._end = file.seek(0, os.SEEK_END)
-        return list(_events(data))
+        return list(self._events(data))
+
+    def _events(self, data: bytes) -> Iterator[Event]:
+        for line in data.splitlines():
+            self._lines += 1
+            try:
+                event = Event.model_validate_json(checked(line))
+            except ValueError:
+                self.damaged[digest(line)] = self._lines
+                continue
+            if event.kind == "mend":
+                self.damaged.pop(event.refers_to, None)
+            else:
+                yield event
 
     def _close(self, file: FileIO) -> None:
         with file, suppress(OSError):
             if not os.fstat(file.fileno()).st_size:
                 self.path.unlink()
-
-
-def _events(data: bytes) -> Iterator[Event]:
-    for line in data.splitlines():
-        with suppress(ValidationError):
-            yield Event.model_validate_json(line)

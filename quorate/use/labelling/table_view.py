@@ -16,6 +16,7 @@ from quorate.discovery.options import Question
 from quorate.infra.disk.file_status import exists
 from quorate.infra.disk.files import write_whole
 from quorate.infra.disk.user_files import keep_copy
+from quorate.infra.terminal.formatting import listed
 from quorate.schemas.errors import DataError, StoreError
 from quorate.use.labelling.edits import Edits
 from quorate.use.labelling.labels import Labels
@@ -52,6 +53,7 @@ class TableView:
         self._needs_copy = False
         self._problem = ""
         self._notices: Sequence[str] = ()
+        self._damage = ""
         self._writing = threading.Lock()
         self._wake = threading.Event()
         self._is_closed = False
@@ -61,7 +63,7 @@ class TableView:
     def warnings(self) -> tuple[str, ...]:
         """What the user should know about the file."""
         waiting = f"{self._problem}; your answers are saved, and go into it as soon as possible"
-        return (waiting, *self._notices) if self._problem else tuple(self._notices)
+        return tuple(filter(None, (self._problem and waiting, self._damage, *self._notices)))
 
     def read(self) -> bool:
         """Take in the file, and return whether there is one. Raises DataError, StoreError."""
@@ -72,7 +74,9 @@ class TableView:
                 raise
             again = f"or move the table away, and it is written again from {self._labels.log.path.name}"
             raise DataError(e.message, hint=(e.hint or "mend it") + "; " + again) from None
-        return bool(self._stamp and self._stamp[1])
+        has_file = bool(self._stamp and self._stamp[1])
+        self._note_damage(has_file=has_file)
+        return has_file
 
     def begin_with(self, table: LabelTable) -> None:
         """Take in a table that has no file yet."""
@@ -209,6 +213,17 @@ class TableView:
         self._open_rows = len(table.open_places())
         if event or edits.is_partial or not is_of_a_colleague:
             self._notices = list(edits.notices()) or self._notices
+
+    def _note_damage(self, *, has_file: bool) -> None:
+        """A table that was taken in has given the log the answers of its damaged lines."""
+        log = self._labels.log
+        with self._labels.updating():
+            if lines := [f"line {number}" for number in log.damaged.values()]:
+                result = f"so it keeps only those of their answers that {self.file.name} has"
+                cure = "if some are missing, put an earlier copy of the table back"
+                self._damage = f"{log.path} has damaged lines: {listed(lines)}, {result} ({cure})"
+            if has_file:
+                log.note_mended()
 
     def _note_removal(self) -> None:
         self._needs_copy = False
