@@ -6,6 +6,7 @@ the place of an expected one costs neither time nor memory.
 
 import contextlib
 import errno
+import glob
 import os
 import secrets
 import shutil
@@ -53,7 +54,10 @@ def _create(path: str, data: bytes) -> None:
 
 @contextlib.contextmanager
 def whole_folder(path: Path) -> Iterator[Path]:
-    """A new folder to fill, which gets its name when it is complete. Raises OSError, also if the name is taken."""
+    """A new folder to fill, which gets its name when it is complete. Raises OSError, also if the name is taken.
+
+    It then deletes the unfinished folders for that name. Their writers were killed, or have come too late.
+    """
     building = path.absolute().parent / f".{path.name}-{secrets.token_hex(6)}"
     try:
         building.mkdir(parents=True)
@@ -62,8 +66,14 @@ def whole_folder(path: Path) -> Iterator[Path]:
     try:
         yield building
         building.rename(path)
+    except Exception as e:
+        if is_folder(path) and any(path.iterdir()):
+            raise FileExistsError(errno.EEXIST, "another command has just written this folder", str(path)) from e
+        raise
     finally:
         shutil.rmtree(building, ignore_errors=True)
+    for unfinished in building.parent.glob(f".{glob.escape(path.name)}-{'[0-9a-f]' * 12}"):
+        shutil.rmtree(unfinished, ignore_errors=True)
 
 
 def move_once(temporary: str, path: str | Path) -> None:
