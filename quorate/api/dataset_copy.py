@@ -29,6 +29,7 @@ from quorate.data.reading.part_names import part_named
 from quorate.data.splitting.owner_names import owner_names
 from quorate.infra.disk.file_status import is_dir, is_file
 from quorate.infra.disk.files import files_in, os_errors
+from quorate.infra.memory import is_out_of_memory
 from quorate.infra.runtime import connect
 from quorate.infra.settings import Settings
 from quorate.infra.terminal.formatting import print_warning
@@ -246,6 +247,8 @@ def _items_of(owner: str, dataset: Any, classes: ClassNames) -> Iterator[tuple[s
         except DataError as e:
             raise DataError(f"item {number} of {where}: {e.message}", hint=e.hint) from None
         except Exception as e:  # the user's code
+            if is_out_of_memory(e):
+                raise
             hint = "repair the dataset, or leave the item out"
             raise DataError(f"item {number} of {where}: {type(e).__name__}: {e}", hint=hint) from e
     if is_empty:

@@ -121,7 +121,7 @@ def image_file(image: Any, *, is_strict: bool = False) -> ImageFile:
         if _is_array(image):
             pixels = _in_range(_channels_last(image), is_strict=is_strict)
             return ImageFile(_saved(_from_array(pixels)), is_original=False)
-    except DataError, Warning:
+    except DataError, MemoryError, Warning:
         raise
     except Exception as e:  # Pillow raises all kinds of errors, and an empty one for a closed file
         raise DataError(f"cannot read an image in memory: {str(e) or 'its file is closed'}") from e

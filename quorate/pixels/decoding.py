@@ -16,6 +16,7 @@ parts beside an exported model, so that images are read there as they were in tr
 import importlib
 import io
 import logging
+import math
 import os
 import re
 import struct
@@ -66,6 +67,16 @@ MAX_READS = 2**18
 MAX_ASPECT_RATIO = 200
 """CLIP scales the short side up, so the long side of a very narrow image would become huge."""
 
+DECODER_BYTES = 16
+"""About the most memory that a decoder needs for each pixel."""
+
+WEBP_SIZES = {
+    b"WEBPVP8 ": ((208, 14), (224, 14)),
+    b"WEBPVP8L": ((168, 14), (182, 14)),
+    b"WEBPVP8X": ((192, 24), (216, 24)),
+}
+"""By the kind of file, the first bit of its width and height, and their numbers of bits (RFC 9649)."""
+
 MIN_SIDE = 0
 """The default of `decode`. In an export it is that of the run, so that every program gets the pixels of training."""
 
@@ -99,12 +110,12 @@ for _name in LOGGERS:
 
 
 def decode(data: bytes, min_side: int = MIN_SIDE) -> Image.Image:
-    """The RGB image in the bytes of a file. Raises ValueError with the reason if there is none.
+    """The RGB image in the bytes of a file. Raises ValueError with the reason if there is none, and MemoryError.
 
     min_side: a JPEG is decoded at a half, a quarter or an eighth of its size if both sides keep so many pixels. With 0
     it keeps its size.
     """
-    with open_image(io.BytesIO(data)) as image, _value_errors():
+    with open_image(io.BytesIO(data)) as image, _value_errors(image.width * image.height):
         jpeg_reduction.reduce(image, data, min_side)
         if is_plain(image):
             image.load()
@@ -144,7 +155,7 @@ def counts_as_image(root: Path, path: str) -> bool:
 
 
 def is_image(path: Path) -> bool:
-    """Whether a file begins like an image, whatever its name. Never raises.
+    """Whether a file begins like an image, whatever its name. Raises only MemoryError.
 
     True also for DICOM and HEIC that cannot be read here, so that decoding names the cause.
     """
@@ -232,7 +243,7 @@ class _LimitedFile:
 
     def read(self, size: int = -1) -> bytes:
         """Like `read` of a file. Raises OSError also beyond the limits."""
-        data = self.file.read(size)
+        data = self.file.read(min(size, self.max_bytes + 1))  # a damaged length would reserve as much memory
         self.reads += 1
         self.bytes += len(data) if size >= 0 else 0  # a decoder that reads everything at once does its own parsing
         if self.reads > self.max_reads or self.bytes > self.max_bytes:
@@ -259,13 +270,27 @@ def _quiet() -> Iterator[None]:
 
 
 @contextmanager
-def _value_errors() -> Iterator[None]:
-    """Turn each error of a decoder into a ValueError with the reason."""
+def _value_errors(pixels: int) -> Iterator[None]:
+    """Turn each error of a decoder into a ValueError with the reason, unless the memory for so many pixels is lacking.
+
+    Several decoders report a lack of memory as if the file were damaged.
+    """
     try:
         yield
+    except MemoryError:
+        raise
     except Exception as e:  # decoders raise all kinds of errors for damaged files
         e.__traceback__ = None  # it can form a reference cycle, which keeps the bytes of the file
+        np.empty(DECODER_BYTES * min(pixels, MAX_PIXELS), np.uint8)  # only reserved, and never used
         raise ValueError(" ".join(str(e).split())[:200] or type(e).__name__) from None
+
+
+def _webp_pixels(start: bytes) -> int:
+    """The pixels that a WebP file declares; 0 for other formats, which take no memory for them when they are opened."""
+    places = WEBP_SIZES.get(start[8:16], ())
+    header = int.from_bytes(start[:32], "little")
+    sides = [(header >> first) % 2**bits + 1 for first, bits in places]
+    return math.prod(sides) if sides else 0
 
 
 def _start(file: BinaryIO) -> bytes:
@@ -282,7 +307,7 @@ def _limit_dicom(file: BinaryIO) -> BinaryIO:
 
 
 def _open_with_pillow(file: _LimitedFile, start: bytes) -> ImageFile.ImageFile:
-    with _value_errors():
+    with _value_errors(_webp_pixels(start)):
         with suppress(UnidentifiedImageError):
             return Image.open(cast(BinaryIO, file), formats=_formats(start))
         if reason := other_formats.reason(cast(BinaryIO, file), start):

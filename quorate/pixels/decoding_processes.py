@@ -40,6 +40,9 @@ MAX_PROCESSES = 16
 RETRY_AFTER_S = 60.0
 """After a process has failed to start, no other is tried for so long."""
 
+KILLED = -9
+"""The exit code after SIGKILL, with which the system ends a process when memory runs out."""
+
 Resized = tuple[str, Bytes]
 """The sha256 of an image file, and its pixels in the size of a model, uint8 (3, size, size)."""
 
@@ -63,7 +66,7 @@ class DecodingProcesses:
         self._retry_at = 0.0
 
     def read_resized(self, path: Path, transform: ImageTransform) -> Resized:
-        """The same as the function, computed by another process. Raises DataError, also if that process ends."""
+        """The same as the function, computed by another process. Raises DataError, also if that process crashes."""
         with self._turns:
             process = self._take_idle() or self._start()
             answer = self._answer_of(process, path, transform) if process else None
@@ -90,6 +93,8 @@ class DecodingProcesses:
             answer = _ask(process, (_absolute(path), transform))
         except (OSError, EOFError, pickle.UnpicklingError):
             code = self._end(process)
+            if code == KILLED:
+                raise MemoryError(f"the process that decoded {path} was killed") from None
             raise DataError(f"cannot read {path}: the process that decoded it ended with code {code}") from None
         except BaseException:  # its answer would be taken for that of the next image
             self._end(process)
@@ -177,7 +182,7 @@ def _ask(process: "subprocess.Popen[bytes]", request: object) -> object:
 
 
 def _answer(request: tuple[Path, ImageTransform] | None) -> Resized | None:
-    with suppress(DataError):
+    with suppress(DataError, MemoryError):
         return read_resized(*request) if request else None
     return None
 

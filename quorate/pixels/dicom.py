@@ -234,7 +234,7 @@ def _without_tags() -> Iterator[None]:
     """Turn each error into a DicomError with a text of our own."""
     try:
         yield
-    except DicomError:
+    except (DicomError, MemoryError):
         raise
     except ImportError:
         raise DicomError(NOT_INSTALLED) from None

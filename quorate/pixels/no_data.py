@@ -18,7 +18,7 @@ _OTHER_SYNTAX = re.compile(rb"1\.2\.840\.10008\.1\.2\.(2|1\.99)")
 def depends_on_no_data(data: bytes) -> bool:
     """Whether a file would have other pixels if that value counted for the brightness.
 
-    Of DICOM only the header is read. Never raises.
+    Of DICOM only the header is read. Raises only MemoryError.
     """
     if not _may_declare(data):
         return False
@@ -29,6 +29,8 @@ def depends_on_no_data(data: bytes) -> bool:
             if not bit_depth.is_deep(image) or bit_depth.declared_no_data(image) is None:
                 return False
         return not np.array_equal(_pixels(data, heeds_no_data=True), _pixels(data, heeds_no_data=False))
+    except MemoryError:
+        raise
     except Exception:  # decoders raise all kinds of errors, which are reported when the image is encoded
         return False
 

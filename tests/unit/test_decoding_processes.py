@@ -2,6 +2,7 @@
 
 import multiprocessing
 import os
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -93,14 +94,15 @@ def test_a_file_that_cannot_be_read_has_the_same_error(
         assert str(path) in here.value.message
 
 
+@pytest.mark.parametrize(("ending", "error"), [(signal.SIGUSR1, DataError), (signal.SIGKILL, MemoryError)])
 def test_if_a_process_is_killed_the_file_is_named_and_the_next_one_is_read(
-    photo: Path, processes: DecodingProcesses, monkeypatch: pytest.MonkeyPatch
+    photo: Path, processes: DecodingProcesses, monkeypatch: pytest.MonkeyPatch, ending: int, error: type[Exception]
 ) -> None:
     assert same(photo, processes)
     ask = decoding_processes._ask
     with monkeypatch.context() as patch:
-        patch.setattr(decoding_processes, "_ask", lambda process, request: process.kill() or ask(process, request))
-        with pytest.raises(DataError, match=f"cannot read {photo}: the process that decoded it ended with code"):
+        patch.setattr(decoding_processes, "_ask", lambda own, request: own.send_signal(ending) or ask(own, request))
+        with pytest.raises(error, match=str(photo)):
             processes.read_resized(photo, TRANSFORM)
     assert same(photo, processes)
 

@@ -326,3 +326,12 @@ def is_closed(client):
         return not client.get("/health")
     except httpx.TransportError:
         return True
+
+
+def test_a_lack_of_memory_is_the_fault_of_the_server_and_passes(client, monkeypatch):
+    image = file_of("png")
+    with monkeypatch.context() as patch:
+        patch.setattr(Image.core, "new", lambda *_: bytearray(2**62))
+        answer = client.post("/predict", content=image)
+    assert answer.status_code == 503 and "Retry-After" in answer.headers and "memory" in answer.json()["error"]
+    assert client.post("/predict", content=image).status_code == 200

@@ -13,6 +13,7 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from quorate.infra.memory import is_out_of_memory
 from quorate.use.predicting.ranking import ranked
 from quorate.use.serving import binary_tensors, open_inference
 from quorate.use.serving.access import check_access
@@ -36,8 +37,11 @@ def make_app(predictor: Predictor, limits: Limits, token: str) -> Starlette:
                 check_access(request, token, is_public=is_public)
                 response = await handler(request)
                 status = response.status_code
-            except HTTPException as e:
-                response, status = refusal(request, e), e.status_code
+            except Exception as e:
+                if not (isinstance(e, HTTPException) or is_out_of_memory(e)):
+                    raise
+                response = refusal(request, e)
+                status = response.status_code
             finally:
                 if method == "POST":
                     handlers.metrics.count_request(status, time.monotonic() - began)

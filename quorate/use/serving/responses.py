@@ -3,10 +3,12 @@
 from collections.abc import Awaitable, Callable
 from importlib.resources import files
 
+import structlog
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
+from quorate.infra.memory import CURE, is_out_of_memory
 from quorate.use.serving.uploads import Refusal
 
 Handler = Callable[[Request], Awaitable[Response]]
@@ -24,6 +26,8 @@ HEADERS = {
 
 MEDIA_TYPES = {"html": "text/html", "js": "text/javascript", "css": "text/css"}
 
+log = structlog.get_logger()
+
 
 def page_file(package: str, name: str) -> Handler:
     """A handler that answers with a file of this package. A style sheet gets the colours of all pages."""
@@ -40,6 +44,9 @@ def page_file(package: str, name: str) -> Handler:
 
 def refusal(_: Request, error: Exception) -> Response:
     """Every error is a JSON object with the cause, as the Open Inference Protocol demands."""
+    if is_out_of_memory(error):
+        log.error("out of memory", hint=CURE)
+        error = HTTPException(503, "the server is out of memory: try again later", {"Retry-After": "1"})
     if isinstance(error, HTTPException):
         return Refusal({"error": error.detail}, error.status_code, {**HEADERS, **(error.headers or {})})
     return JSONResponse({"error": "the server failed: its log has the cause"}, 500, HEADERS)
