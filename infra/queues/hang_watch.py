@@ -10,7 +10,6 @@ import struct
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from math import inf
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -56,27 +55,20 @@ def read_pulses(pulses_in: Connection) -> dict[int, float]:
 
 @dataclass
 class HangWatch:
-    """Counts down to a hang. unbegun: seconds left, by the id of a task. working: the same by that of a process.
+    """Counts down to a hang. left_s: by each task and its process, so that no countdown outlasts its task.
 
-    ended: by process, the task that it had when it last said that a task has ended.
+    started: the processes that have ever sent a pulse. Any other may still be loading.
     """
 
-    unbegun: dict[str, float] = field(default_factory=dict)
-    working: dict[int, float] = field(default_factory=dict)
-    ended: dict[int, str | None] = field(default_factory=dict)
+    left_s: dict[tuple[str, int | None], float] = field(default_factory=dict)
+    started: set[int] = field(default_factory=set)
     hung: frozenset[str] = frozenset()
 
     def look(self, children: Mapping[str, int | None], pulses: Mapping[int, float], passed_s: float) -> None:
         """Find the tasks that are `hung`. children: by each task that the worker has, its process if it has begun."""
         step_s = min(passed_s, LONGEST_STEP_S)
-        waiting = [task for task, child in children.items() if child is None]
-        self.unbegun = {task: self.unbegun.get(task, HUNG_S) - step_s for task in waiting}
-        self.working = {child: left_s - step_s for child, left_s in self.working.items()}
-        self.working |= {child: next_in_s + HUNG_S for child, next_in_s in pulses.items()}
-        tasks = {child: task for task, child in children.items() if child}
-        self.ended |= {child: tasks.get(child) for child, next_in_s in pulses.items() if next_in_s == inf}
-        for child, task in tasks.items():
-            if self.working.get(child) == inf and self.ended[child] != task:  # it owes the first pulse of its next task
-                self.working[child] = HUNG_S
-        left_s = {task: self.working.get(child, HUNG_S) for task, child in children.items() if child} | self.unbegun
-        self.hung = frozenset(task for task in children if left_s[task] < 0)
+        self.started.update(pulses)
+        watched = [(task, child) for task, child in children.items() if child is None or child in self.started]
+        self.left_s = {pair: self.left_s.get(pair, HUNG_S) - step_s for pair in watched}
+        self.left_s |= {(task, child): pulses[child] + HUNG_S for task, child in watched if child in pulses}
+        self.hung = frozenset(task for (task, _), left_s in self.left_s.items() if left_s < 0)

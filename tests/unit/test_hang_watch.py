@@ -79,3 +79,11 @@ def test_a_child_that_freezes_before_the_first_pulse_of_its_next_task_hangs():
     after(1, watch, {"a": CHILD}, {CHILD: inf})
     assert not after(HUNG_S, watch, {"next": CHILD})
     assert after(2, watch, {"next": CHILD}) == {"next"}
+
+
+def test_a_task_that_ends_before_the_parent_knows_its_child_leaves_no_countdown_to_the_next():
+    watch = HangWatch()
+    after(1, watch, {"a": None}, {CHILD: inf})
+    after(1, watch, {"a": CHILD})
+    after(100, watch, {})
+    assert not after(HUNG_S, watch, {"next": CHILD})
