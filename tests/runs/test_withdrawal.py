@@ -230,7 +230,7 @@ def test_the_progress_names_a_site_that_is_online_and_lets_its_task_wait(tmp_pat
     assert not busy_sites(state, BUSY_S - 1)
     event = awaited_clients.at_start(state.open.values(), BUSY_S, 600, busy=busy_sites(state, BUSY_S))
     assert event.facts["who"] == [
-        "site north (online, probably busy with another run)", "site south (no worker has taken the task yet)",
+        "site north (online, but has not begun its task)", "site south (no worker has taken the task yet)",
     ]  # fmt: skip
 
 

@@ -14,8 +14,8 @@ from quorate.orchestrator.engine.core.state import RunState
 from quorate.schemas.messages import STARTING
 from quorate.schemas.run_records import OpenTask
 
-BUSY = "online, probably busy with another run"
-"""Why a site has not begun its task. It does not tell for whom it works."""
+BUSY = "online, but has not begun its task"
+"""All that the run knows of such a site. Its worker may be restarting, overloaded, or busy with another run."""
 
 HUNG = "its worker hangs"
 
