@@ -58,6 +58,9 @@ BLOCK = 2**17
 MIXTURES = 64
 """With more than twice so many classes, `turned` judges so many random mixtures. That is off by a few percent."""
 
+SMALL_SET = 2000
+"""Training images. The default of `rounds.tolerance` was chosen on smaller sets."""
+
 
 Parts = Sequence[torch.Tensor]
 """One tensor for each part of the feature."""
@@ -295,6 +298,15 @@ def turned(before: Parts, after: Parts, grams: Parts, *, are_labels: bool = Fals
         products += more
     squared_cosine = products[:, 0, 1].square() / (products[:, 0, 0] * products[:, 1, 1]).clamp(min=1e-30)
     return (1 - squared_cosine).clamp(min=0).sqrt()
+
+
+def precision_for(gram: torch.Tensor) -> float:
+    """How many times as precisely as for a small set the solver must converge. gram: Z^T Z of the training images.
+
+    The steps turn the heads about as far with any number of images. But the penalties count for less against more
+    images, so the solution is further away, and many small steps still improve the model.
+    """
+    return max(1.0, float(gram[-1, -1]) / SMALL_SET)
 
 
 def chunks(
