@@ -5,8 +5,7 @@ the page quotes, and `peers` runs the same work on other products, which it inst
 
 `page` only writes the page. `details` measures nothing, and prints the method and all stored figures of each benchmark.
 
-The product imports nothing from this folder. It has no `__init__.py`, because after an editable install that would hide
-other projects' folders `benchmarks`.
+The product imports nothing from this folder.
 """
 
 import sys

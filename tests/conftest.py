@@ -4,6 +4,7 @@ import os
 import signal
 import sysconfig
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from hypothesis import given, strategies
@@ -33,6 +34,9 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 
 # `make` does not activate the environment, but tests type `quorate` as the documentation does.
 os.environ["PATH"] = os.pathsep.join([sysconfig.get_path("scripts"), *os.get_exec_path()])
+
+# Only `quorate` is installed, and the processes that tests start also import from `tests` and `benchmarks`.
+os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [os.environ.get("PYTHONPATH"), str(Path(__file__).parents[1])]))
 
 
 @given(strategies.none())

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from hatchling.builders.wheel import WheelBuilder
 
 from quorate.orchestrator.experiment import shipped
 from tests.support.sources import product_files
@@ -145,6 +146,26 @@ def test_commands_and_python_give_the_same_result_from_the_wheel_beside_packages
     env = {**os.environ, "PYTHONPATH": str(tmp_path / "site"), "QUORATE_CACHE": str(tmp_path / "cache")}
     subprocess.run([sys.executable, "main.py", str(tmp_path / "site")], cwd=tmp_path, env=env, check=True)
     assert (tmp_path / "images.html").exists() and (tmp_path / "exported/load.py").exists()
+
+
+BESIDE_AN_EDITABLE_INSTALL = """
+import importlib.resources, importlib.util, os, site, sys
+site.addsitedir("site")
+import quorate.schemas
+assert os.path.samefile(quorate.schemas.__path__[0], os.path.join(sys.argv[1], "schemas"))
+assert importlib.resources.files("schemas").joinpath("order.json").read_text() == "mine"
+assert not any(map(importlib.util.find_spec, ["infra", "workers", "orchestrator", "benchmarks", "scripts", "tests"]))
+"""
+
+
+@pytest.mark.slow
+def test_an_editable_install_takes_one_name_too_and_hides_no_folder_of_a_project(tmp_path: Path) -> None:
+    (built,) = WheelBuilder(str(ROOT)).build(directory=str(tmp_path), versions=["editable"])
+    shutil.unpack_archive(built, tmp_path / "site", "zip")
+    (tmp_path / "schemas").mkdir()
+    (tmp_path / "schemas" / "order.json").write_text("mine")
+    (tmp_path / "main.py").write_text(BESIDE_AN_EDITABLE_INSTALL)
+    subprocess.run([sys.executable, "-E", "-S", "main.py", ROOT], cwd=tmp_path, check=True)
 
 
 @pytest.mark.parametrize(("file", "pattern"), [(".gitignore", "*.yaml.old*"), (".dockerignore", "**/*.yaml.old*")])
