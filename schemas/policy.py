@@ -48,6 +48,7 @@ class Policy(Frozen):
     backbones: the backbones that a run may use, each as a plugin, a name on the hub, `MODEL:TAG` or a path of weights.
     masks: refuse runs without `secure_aggregation`, or without the same owners in every sum.
     epsilon: with `noise`, the privacy budget of all runs together.
+    run_epsilon: with `noise`, the largest epsilon that one run may have without asking the owner.
     delta: with `noise`, the largest delta that a run may use.
     unit: with `noise`, `auto` demands privacy per patient where the data name one, and else per image. `group` demands
     a patient for every image, and `image` also accepts runs that protect only single images.
@@ -71,6 +72,7 @@ class Policy(Frozen):
     backbones: tuple[Shown, ...] | None = None
     masks: bool = False
     epsilon: float | None = Field(default=BUDGET, gt=0)
+    run_epsilon: float = Field(default=RUN_EPSILON, gt=0)
     delta: float = Field(default=DELTA, gt=0, le=0.1)
     unit: Literal["auto", "image", "group"] = "auto"
     accounting: Literal["sum", "exact"] = "exact"
@@ -89,9 +91,9 @@ class Policy(Frozen):
 
     @model_validator(mode="after")
     def _check_level(self) -> Self:
-        of_noise = (self.epsilon, self.delta, self.unit, self.accounting)
-        if self.level != "noise" and of_noise != (None, DELTA, "auto", "exact"):
-            raise ValueError("`epsilon`, `delta`, `unit` and `accounting` need `protection: noise`")
+        of_noise = (self.epsilon, self.run_epsilon, self.delta, self.unit, self.accounting)
+        if self.level != "noise" and of_noise != (None, RUN_EPSILON, DELTA, "auto", "exact"):
+            raise ValueError("`epsilon`, `run_epsilon`, `delta`, `unit` and `accounting` need `protection: noise`")
         if self.level == "none" and self.masks:
             raise ValueError("`masks: true` contradicts `protection: none`: delete one of them")
         if self.share_own_model and self.protection in ("noise", "masks"):
@@ -112,6 +114,11 @@ class Policy(Frozen):
     def is_chosen(self) -> bool:
         """Whether the owner has chosen the level."""
         return self.protection is not None
+
+    @property
+    def usual_epsilon(self) -> float:
+        """The epsilon to propose for a run."""
+        return min(RUN_EPSILON, self.run_epsilon, self.epsilon or RUN_EPSILON)
 
     @property
     def needs_masks(self) -> bool:
@@ -156,6 +163,8 @@ class Policy(Frozen):
             unit = unit_word(self.unit)
             whose = "together" if self.accounting == "exact" else "each"
             yield f"all runs spend epsilon {self.epsilon:g} per {unit} at most, with delta {self.delta:g} {whose}"
+        if self.run_epsilon != RUN_EPSILON:
+            yield f"a run above epsilon {self.run_epsilon:g} waits for `quorate approve`"
         if not self.per_class:
             yield "no scores per class leave"
         if self.smallest_count > 1:

@@ -95,6 +95,8 @@ def _compare_budget(experiment: Experiment, site: str, terms: SiteTerms, finding
     needed = experiment.privacy.epsilon if experiment.privacy else 0.0
     if needed <= terms.left + 1e-9:
         findings.add_fact(f"{site} has {terms.budget}", is_main=True)
+        if needed > (most := terms.policy.run_epsilon):
+            findings.warnings.append(f"{site} asks its owner above epsilon {most:g}, and the run needs {needed:g}")
         return
     cure = "lower privacy.epsilon, or " if rounded_down(terms.left) else ""
     findings.warnings.append(f"{site} has {terms.budget}, but the run needs {needed:g} ({cure}ask its owner for more)")

@@ -46,12 +46,12 @@ def approve(
     """List the experiments that wait for this site, or show that of RUN or HASH and approve or refuse it.
 
     Every experiment waits if site.yaml has `policy: {approve: true}`. Otherwise a run waits only if it would exceed the
-    site's privacy budget, or needs its consent to masked sums. The worker needs no restart. A waiting run learns of
-    your answer within 30 seconds. Use the HASH if several experiments have had the same run name.
+    site's privacy budget or `policy.run_epsilon`, or needs its consent to masked sums. The worker needs no restart. A
+    waiting run learns of your answer within 30 seconds. Use the HASH if several experiments have had the same run name.
 
     A refusal covers the experiment with and without `use_all_labels`, until you approve one of the two.
 
-    A site that has lost its ledger, or whose policy is weaker than at its last start, waits for --changes.
+    A site waits for --changes if its ledger is lost or out of date, or if its policy is weaker than at its last start.
     """
     if refuse and revoke:
         raise ConfigError("--refuse cannot be combined with --revoke")

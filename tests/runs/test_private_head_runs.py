@@ -39,7 +39,8 @@ def test_a_label_that_only_one_owner_records_is_learned():
 
 
 def test_sites_at_the_level_noise_learn_several_labels_and_send_noisy_scores(tmp_path):
-    sites = Hospitals(tmp_path, COLUMNS, {site: {"protection": "noise", "epsilon": 2000} for site in COLUMNS})
+    policy = {"protection": "noise", "epsilon": 2000, "run_epsilon": 1000}
+    sites = Hospitals(tmp_path, COLUMNS, dict.fromkeys(COLUMNS, policy))
     report = sites.run(**FAINT, model=LOGISTIC["model"] | {"classes": FINDINGS}).report
     assert report.status == "finished" and report.noisy_scores.sites == tuple(COLUMNS)
     assert report.noisy_scores.accuracy.value > 0.7 and not report.noisy_scores.recall

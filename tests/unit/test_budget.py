@@ -2,6 +2,7 @@
 
 import json
 import re
+from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -77,6 +78,41 @@ def test_two_yeses_never_add_up_to_more_than_the_owner_was_shown(spent):
     spend("more")
     with pytest.raises(ApprovalPending):
         spend("other")
+
+
+def ask(run, epsilon):
+    site, asked = read_site_file(), experiment(**PRIVATE | {"privacy": {"epsilon": epsilon}})
+    budget.check(site, Ledger(site.private).spending(), (run, experiment_hash(asked)), asked, "describe")
+
+
+def test_a_run_above_epsilon_8_needs_a_yes_of_its_own_although_it_fits_into_the_budget():
+    ask("usual", 8)
+    with pytest.raises(ApprovalPending, match=r"epsilon 8 .* needs 8\.5.*quorate approve"):
+        ask("large", 8.5)
+    assert re.search(r"large +clipped_logistic +waits", command("approve").stdout)
+    assert "up to 8.5" in " ".join(command("approve", "large", "--yes").stdout.split())
+    ask("large", 8.5)
+    for run, epsilon in (("another", 8.5), ("large", 9)):
+        with pytest.raises(ApprovalPending):
+            ask(run, epsilon)
+
+
+@pytest.mark.parametrize(
+    ("policy", "is_asked"),
+    [("epsilon: 100", True), ("run_epsilon: 11", True), ("run_epsilon: 12", False), ("approve: true", False)],
+)
+def test_only_a_policy_about_single_runs_spares_that_question(tmp_path, policy, is_asked):
+    (tmp_path / "site.yaml").write_text(f"data: {{name: folder}}\npolicy: {{protection: noise, {policy}}}\n")
+    with pytest.raises(ApprovalPending) if is_asked else nullcontext():
+        ask("large", 12)
+    assert ("waits" in command("approve").stdout.partition("no experiment waits")[0]) == is_asked
+
+
+def test_a_yes_to_exceed_the_budget_covers_a_run_above_epsilon_8():
+    with pytest.raises(ApprovalPending, match="of 16 left"):
+        ask("huge", 20)
+    command("approve", "huge", "--yes")
+    ask("huge", 20)
 
 
 @pytest.mark.slow

@@ -36,6 +36,7 @@ POLICIES = [
     ("masks", NOISE | {"masks": True}, NOISE, "was true, and is now false"),
     ("epsilon", {"epsilon": 3}, {"epsilon": 8.5}, "was 3, and is now 8.5"),
     ("epsilon", NOISE | {"epsilon": 3}, {}, "was 3, and is now 16"),
+    ("run_epsilon", NOISE, NOISE | {"run_epsilon": 12}, "was 8, and is now 12"),
     ("delta", {"epsilon": 3}, {"epsilon": 3, "delta": 0.01}, "was 1e-05, and is now 0.01"),
     ("unit", {"epsilon": 3, "unit": "group"}, {"epsilon": 3}, 'was "group", and is now "image"'),
     ("unit", NOISE, NOISE | {"unit": "image"}, 'was "auto"'),

@@ -1,4 +1,4 @@
-"""Whether a run fits into a site's privacy budget. If it does not, the owner is asked."""
+"""Whether a run fits into a site's privacy budget. The owner is asked if it does not, or takes much of it."""
 
 from dataclasses import replace
 from math import ceil
@@ -16,22 +16,34 @@ from quorate.workers.governance.spending import ROUNDING, RunKey, RunSpending, S
 def check(site: SiteData, spending: Spending, run: RunKey, experiment: Experiment, kind: str) -> None:
     """Check a task of this kind. Raises Refused (ApprovalPending), StoreError.
 
-    The owner's yes holds for this run, until another one begins to spend or the budget changes.
+    The owner's yes holds for this run. A yes to exceed the budget ends when another run begins to spend, or when the
+    budget changes.
     """
     policy = site.policy
     privacy = experiment.privacy
     is_exact = policy.accounting == "exact"
     if not (policy.epsilon and privacy) or (is_exact and kind == "evaluate"):  # it brings the model that is paid for
         return
+
+    def ask(topic: str, facts: object, lack: str) -> None:
+        total = ceil(100 * _at_most(policy, spending, run, privacy) - 1e-6) / 100
+        question = f"Budget: for run {run[0]}, this site {lack}. If you approve, all runs spend up to {total:g}."
+        reason = f"this site {lack}, so its owner is asked"
+        Questions(site.private).require(run[0], experiment, topic, facts, question=question, reason=reason)
+
     left = _left(policy, spending, run, privacy)
     if privacy.epsilon > left * ROUNDING:
         facts = [run, policy.epsilon, sorted(spending.runs.keys() - {run})]
         lack = f"has epsilon {rounded_down(left):g} of {policy.epsilon:g} left, and the run needs {privacy.epsilon:g}"
-        total = ceil(100 * _at_most(policy, spending, run, privacy) - 1e-6) / 100
-        question = f"Budget: for run {run[0]}, this site {lack}. If you approve, all runs spend up to {total:g}."
-        reason = f"this site {lack}, so its owner is asked"
-        Questions(site.private).require(run[0], experiment, "budget", facts, question=question, reason=reason)
-    elif is_exact and kind == "describe" and run not in spending.runs:
+        ask("budget", facts, lack)
+        return
+    if privacy.epsilon > policy.run_epsilon and not policy.approve:  # which asks about every experiment
+        ask(
+            "epsilon",
+            [run],
+            f"allows epsilon {policy.run_epsilon:g} for one run, and the run needs {privacy.epsilon:g}",
+        )
+    if is_exact and kind == "describe" and run not in spending.runs:
         _check_beside_active_runs(policy, spending, run, privacy)
 
 

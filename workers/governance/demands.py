@@ -94,6 +94,7 @@ POLICY_IS_WEAKER: dict[str, Callable[[Policy, Policy], bool]] = {
     "backbones": lambda old, new: _allows_more(old.backbones, new.backbones),
     "masks": lambda old, new: old.masks and not new.needs_masks,
     "epsilon": lambda old, new: _both_have_budgets(old, new) and (new.epsilon or 0) > (old.epsilon or 0),
+    "run_epsilon": lambda old, new: _both_have_budgets(old, new) and new.run_epsilon > old.run_epsilon,
     "delta": lambda old, new: _both_have_budgets(old, new) and new.delta > old.delta,
     "unit": lambda old, new: _both_have_budgets(old, new) and _is_lower(_UNITS, old.unit, new.unit),
     "accounting": lambda old, new: _both_have_budgets(old, new) and old.accounting != new.accounting == "exact",

@@ -17,7 +17,7 @@ from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import PUBLISHED_BACKBONES, Experiment, SiteData
 from quorate.schemas.messages import Task
 from quorate.schemas.objective import ABSENT, UNKNOWN
-from quorate.schemas.policy import RUN_EPSILON, Policy
+from quorate.schemas.policy import Policy
 from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.privacy import Enrolment, Privacy, unit_word
 from quorate.schemas.site_records import SentRecord
@@ -166,7 +166,7 @@ def _of_privacy(terms: SiteTerms, experiment: Experiment) -> Iterator[Refused]:
     policy = terms.policy
     privacy = experiment.privacy
     if privacy is None or not privacy.is_per_unit or (policy.unit, privacy.unit) == ("group", "image"):
-        hint = f"set privacy: {{epsilon: {min(RUN_EPSILON, policy.epsilon or RUN_EPSILON):g}}} in the experiment"
+        hint = f"set privacy: {{epsilon: {policy.usual_epsilon:g}}} in the experiment"
         if experiment.evaluate.all_images:  # `evaluate --at`, for which the user has written no experiment
             hint = "send its owner an export, to run `quorate evaluate` there"
         yield Refused(f"this site's policy requires differential privacy per {unit_word(policy.unit)}", hint=hint)
