@@ -177,6 +177,10 @@ class LedgerWithoutLocks(LedgerError, NoLocks):
     """The private folder of a site is on a file system that cannot lock files."""
 
 
+class LedgerOutOfDate(LedgerError):
+    """The coordinator has counted more releases of a site than its ledger has."""
+
+
 class ConnectionTooSlow(QuorateError):
     """The connection is too slow to transfer an object within the deadline of its task."""
 

@@ -12,9 +12,9 @@ from quorate.schemas.policy import Level
 from quorate.schemas.privacy import MaskedSum
 from quorate.schemas.scores.untested import SiteTest
 
-Sent = Literal["description", "model", "update", "answer", "refusal", "failure", "images", "own_model"]
+Sent = Literal["description", "model", "update", "answer", "refusal", "failure", "images", "own_model", "loss"]
 """What can leave a site. model: version 0, made without images. answer: a manifest. images: for a black box.
-own_model: of one client's images alone, for other sites."""
+own_model: of one client's images alone, for other sites. loss: stands for releases whose own lines are lost."""
 
 NOWHERE = "nowhere"
 """Where the line of a stopped task says that it went. Nothing is sent for it. The same holds for the charge for noisy
@@ -32,6 +32,7 @@ class SentRecord(Frozen):
     delta: that of the run, in the line of such an update.
     masked_sum: of an update at the level `masks`. It stays at the site.
     split_numbers: the masked numbers left in parts, whose sums show more than the total. Only stored lines have it.
+    lost_releases: how many a loss stands for.
     """
 
     model_config = ConfigDict(extra="ignore")  # an unknown field must not hide a line's charge
@@ -55,6 +56,7 @@ class SentRecord(Frozen):
     noise_multiplier: float | None = Field(default=None, gt=0, exclude_if=operator.not_)
     delta: float | None = Field(default=None, gt=0, exclude_if=operator.not_)
     release: str = Field(default="", exclude_if=operator.not_)
+    lost_releases: Count = Field(default=0, exclude_if=operator.not_)
     content: dict[str, Any] = Field(default={}, exclude_if=operator.not_)
 
     @property
@@ -71,6 +73,19 @@ class SentRecord(Frozen):
     def stop_reason(self) -> str:
         """Why the run has withdrawn the task, if this line records that; else empty."""
         return str(self.content.get("message", "")) if self.to == NOWHERE else ""
+
+
+class Tally(Frozen):
+    """The totals of a ledger, whatever the policy is (see `workers.governance.spending`).
+
+    releases: the lines that spend. cost: of all Gaussian releases. summed: the epsilons of all runs.
+    whole: those of the runs that are charged their whole epsilon.
+    """
+
+    releases: Count = 0
+    cost: float = Field(default=0.0, ge=0, le=1e12)
+    summed: float = Field(default=0.0, ge=0, le=1e12)
+    whole: float = Field(default=0.0, ge=0, le=1e12)
 
 
 class ApprovalRequest(Frozen):

@@ -10,6 +10,7 @@ import json
 import math
 import os
 import secrets
+import signal
 import socket
 import subprocess
 import sys
@@ -35,7 +36,7 @@ from quorate.infra.state_store.state import StateStore, site_beat
 from quorate.infra.state_store.stream import StreamWriter
 from quorate.infra.terminal.host_commands import spelled
 from quorate.schemas.activity import Activity
-from quorate.schemas.errors import ConfigError, QuorateError, StoreError
+from quorate.schemas.errors import ConfigError, LedgerOutOfDate, QuorateError, StoreError
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import TaskFailure, attempt_id, read_message, to_loop
 from quorate.workers.execution.heartbeat import HEARTBEAT_S, repeating
@@ -46,6 +47,7 @@ from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.site_file import read_site_file
 from quorate.workers.governance.summary import class_warnings
+from quorate.workers.governance.tally import Witness, WitnessedStream
 from quorate.workers.site_start import SiteStart
 
 if TYPE_CHECKING:
@@ -93,13 +95,14 @@ class Process:
     """By child, the `gpus` that it has started with, if they have changed since."""
     _device: "ChildDevice | None" = field(default=None, repr=False, kw_only=True)
     _worker: "Worker | None" = field(default=None, repr=False)
+    _witness: Witness | None = field(default=None, repr=False, kw_only=True)
     _answers: LastAnswer | None = field(default=None, repr=False)
     _events: EventWriter | None = field(default=None, repr=False)
     _stores: tuple[StreamWriter, StateStore] | None = field(default=None, repr=False)
 
     def __getstate__(self) -> dict[str, Any]:
         """The fields that are pickled for a child: all but the parent's connections."""
-        return {**vars(self), "_worker": None, "_answers": None, "_stores": None, "_events": None}
+        return {**vars(self), "_worker": None, "_answers": None, "_stores": None, "_events": None, "_witness": None}
 
     def log(self) -> None:
         """Set up logging as the environment says."""
@@ -189,6 +192,9 @@ class Process:
             run = ""
             structlog.contextvars.clear_contextvars()  # the worker reports what is wrong with it
         worker = self._ready()
+        if self._witness:
+            with contextlib.suppress(StoreError):  # the answer waits for another try
+                self._witness.compare()
         worker.may_leave_gpu = len(set(self.gpus)) <= 1 and self._has_failed_lately(self.child)
         with self._device.used_by(worker, run) if self._device else contextlib.nullcontext():
             worker.handle(text)
@@ -268,6 +274,9 @@ class Process:
             torch.set_num_threads(1)  # one core per task, and the same bytes on every machine
             stream, state = self._connect()
             site = Site(self.site, read_site(self.data)) if self.site and self.data else None
+            if site:
+                self._witness = Witness(state, site.name, site.data, is_confined=self.is_confined)
+                stream = WitnessedStream(stream, self._witness)
             self._answers = LastAnswer(stream)
             self._worker = Worker(
                 name=self.name, stream=self._answers, state=state, cache=read().cache, site=site, files=site is None,
@@ -325,20 +334,35 @@ def main(
 
 @contextlib.contextmanager
 def _as_site(state: StateStore, name: str, site: SiteData, on_look: Callable[[], None]) -> Iterator[None]:
-    """While the block runs, hold the claim on the site's name, and learn when its runs pause and end."""
+    """While the block runs, hold the claim on the site's name, and learn when its runs pause and end.
+
+    Raises LedgerOutOfDate before the block.
+    """
     from quorate.workers.execution.site import claimed, site_secret  # noqa: PLC0415
+
+    witness = Witness(state, name, site, is_confined=worker_key(name) is not None)
 
     def look() -> None:
         run_states.copy_states(state, name, site.private)
+        with contextlib.suppress(StoreError):
+            witness.compare()
         on_look()
 
     private = None if site.policy.level == "none" else site.private
-    claim = claimed(state, name, site.data, site_secret(site.private), private)
+    claim = claimed(state, name, site.data, site_secret(site.private), private, on_loss=_stop)
     try:
-        with claim, repeating(look, run_states.INTERVAL_S):
-            yield
+        with claim:
+            witness.compare()
+            if lost := witness.shortfall.in_words():
+                raise LedgerOutOfDate(*lost)
+            with repeating(look, run_states.INTERVAL_S):
+                yield
     finally:
         run_states.stop_copying(site.private)
+
+
+def _stop() -> None:
+    os.kill(os.getpid(), signal.SIGTERM)
 
 
 def _logging_process(node: str | None, site: str | None, data: Path | None) -> Process:

@@ -12,18 +12,19 @@ import click
 import structlog
 
 from quorate.infra import settings
-from quorate.infra.runtime import worker_key
+from quorate.infra.runtime import connect_worker, worker_key
 from quorate.infra.sites.events import HEARTBEAT_S, EventWriter
 from quorate.infra.terminal.formatting import path_text, plain, print_warning
 from quorate.infra.terminal.host_commands import spelled
 from quorate.schemas.advice import Command, Flag, advise
-from quorate.schemas.errors import ConfigError, LedgerError
+from quorate.schemas.errors import ConfigError, LedgerError, LedgerOutOfDate
 from quorate.schemas.experiment import SiteData
 from quorate.workers.execution.heartbeat import repeating
 from quorate.workers.governance.disk_reports import reporting_disk
 from quorate.workers.governance.last_start import LastStart
 from quorate.workers.governance.site_file import SITE_FILE, read_site_file
 from quorate.workers.governance.summary import policy_rules
+from quorate.workers.governance.tally import Shortfall, Witness
 
 POLL_S = 1.0
 
@@ -54,12 +55,18 @@ class SiteStart:
 
         Raises ConfigError, LedgerError.
         """
+        while True:
+            with suppress(LedgerOutOfDate):  # only a worker that is starting finds that out, and the owner is asked
+                return self._work(self._wait_for_owner(), worker, on_look)
+
+    def _work(self, site: SiteData, worker: Callable[..., int], on_look: Callable[[], None]) -> int:
+        shortfall = Shortfall(site)
 
         def look() -> None:
-            self._stop_if_weakened()
+            self._stop_if_weakened(shortfall)
             on_look()
 
-        self._remember(site := self._wait_for_owner())
+        self._remember(site)
         with reporting_disk(self._name, site.private):
             status = worker(pool=False, site=self._name, data=self._file, on_look=look)
         with suppress(ConfigError, LedgerError, OSError):
@@ -72,7 +79,7 @@ class SiteStart:
         with ExitStack() as waiting:
             while question := self._question(site := read_site_file(self._file)):
                 if not said:
-                    waiting.enter_context(self._telling_coordinator())
+                    waiting.enter_context(self._telling_coordinator(site))
                 if question != said:
                     self._warn(said := question)
                 time.sleep(POLL_S)
@@ -105,13 +112,19 @@ class SiteStart:
             raise ConfigError(f"{self._name} has not started", hint="undo that change, and start it again")
 
     @contextmanager
-    def _telling_coordinator(self) -> Iterator[None]:
-        """Only a site with a key has an inbox at its coordinator."""
+    def _telling_coordinator(self, site: SiteData) -> Iterator[None]:
+        """Only a site with a key has an inbox there. It also fetches its tally, so that one confirmation suffices."""
         if worker_key(self._name) is None:
             yield
             return
         events = EventWriter(settings.read().state_url, self._name, "waiting", "")
-        with repeating(lambda: events.send("worker-offline", waits_for_owner=True), HEARTBEAT_S):
+
+        def tell() -> None:
+            events.send("worker-offline", waits_for_owner=True)
+            _, state = connect_worker(settings.read(), self._name)
+            Witness(state, self._name, site, is_confined=True).compare()
+
+        with repeating(tell, HEARTBEAT_S):
             yield
 
     def _remember(self, site: SiteData) -> None:
@@ -121,10 +134,10 @@ class SiteStart:
             cure = "let the site write to its folder or to QUORATE_CACHE"
             self._warn(f"cannot write {e.filename}: {e.strerror}. A weaker policy would go unnoticed, so {cure}")
 
-    def _stop_if_weakened(self) -> None:
+    def _stop_if_weakened(self, shortfall: Shortfall) -> None:
         """A new child process would read the weaker file, or take a new ledger for an unspent budget."""
         with suppress(ConfigError, LedgerError, OSError):  # such a file or ledger fails the tasks
-            changes = self._record.follow_ledger(read_site_file(self._file))
+            changes = self._record.follow_ledger(read_site_file(self._file)) or shortfall.in_words()
             if changes and not self._was_stopped:
                 self._was_stopped = True
                 self._warn(f"{self._name} stops, and asks its owner at its next start: {'; '.join(changes)}")

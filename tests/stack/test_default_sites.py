@@ -12,6 +12,7 @@ import pytest
 
 from quorate.infra.local.free_ports import free_port
 from quorate.orchestrator.service.spool import FOLDER, Spool
+from quorate.workers.governance.ledger import Ledger
 from tests.stack.public_coordinator import Coordinator, ready
 from tests.stack.servers import eventually, needs_haproxy
 from tests.stack.small_disk import fill, small_disk
@@ -38,6 +39,7 @@ def coordinator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Coordinato
                 found.keep_running(f"quorate join {name}.invitation images{options}", name)
             for child in found.children:
                 ready(child)
+            shutil.copytree(found.root / "south", found.root / "backup")
             found.type("quorate init --backbone tiny")
             found.type("quorate run joint.yaml --name joint --set rounds.versions=2")
             yield found
@@ -73,6 +75,20 @@ def test_a_site_that_loses_its_ledger_stops_and_waits_for_its_owner_in_sight_of_
     assert "to do at north: choose or confirm" in coordinator.type("quorate site list")
     assert "ledger is gone" in coordinator.type("quorate approve --changes north --yes", "north")
     eventually(lambda: coordinator.states()["north"]["state"] == "online", "it works again")
+
+
+def test_a_backup_cannot_work_beside_its_site_and_pays_for_what_it_has_missed(coordinator: Coordinator) -> None:
+    assert "another private folder" in coordinator.type("quorate join", "backup", status=2)
+    coordinator.children[1].stop()
+    backup = coordinator.keep_running("quorate join", "backup")
+    try:
+        ready(backup, "quorate approve --changes south")
+        assert "releases" in coordinator.type("quorate approve --changes south --yes", "backup")
+        ready(backup)
+    finally:
+        backup.stop()
+    spent, charged = (Ledger(coordinator.root / name / "private").spending().tally() for name in ("south", "backup"))
+    assert charged.releases == spent.releases > 0 and charged.cost == pytest.approx(spent.cost)
 
 
 @pytest.fixture

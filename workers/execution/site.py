@@ -13,12 +13,13 @@ import socket
 import time
 import zlib
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 from quorate.data.label_matrix import recorded_labels
 from quorate.data.splitting.owners import Owners, read_owners
+from quorate.infra.disk.file_locks import has_owner, wait_for_lock
 from quorate.infra.disk.file_status import is_file, matching
 from quorate.infra.disk.files import move_once, open_regular, read_whole, store_errors, write_whole
 from quorate.infra.formats.yaml_files import Document
@@ -39,6 +40,8 @@ CLAIM_S, RENEW_S = 15.0, 5.0
 
 CLAIMS = ".claims"
 """In the private folder."""
+
+LONGEST_CLAIM = 4096
 
 DIGESTS = 16
 """Digests of a site's data. Adding or deleting files changes some of them; other data changes all of them."""
@@ -190,37 +193,74 @@ def site_secret(private: Path) -> bytes:
 
 @contextlib.contextmanager
 def claimed(
-    state: StateStore, site: str, data: Data, secret: bytes = b"", private: Path | None = None
-) -> Iterator[None]:
+    state: StateStore, site: str, data: Data, secret: bytes = b"", private: Path | None = None, *,
+    on_loss: Callable[[], None] = lambda: None,
+) -> Iterator[None]:  # fmt: skip
     """Claim a site while the block runs. Raises ConfigError if another worker serves it with other data.
 
-    private: the folder that gets the digests and the number of files in place of the state store. Raises StoreError.
+    private: the folder that all workers must share. It gets the digests and the number of files in place of the state
+    store. on_loss: called in a thread if a worker with another such folder has taken the claim, as it can during an
+    outage. It should end the block, which then raises ConfigError. Raises StoreError.
     """
-    key, own = claim_name(site), Claim.of(data, secret)
-    told = _kept_in(private, own) if private else str(own)
-    _acquire(state, told, own, site, private)
-    try:
-        with repeating(lambda: state.acquire(key, told, CLAIM_S), RENEW_S):
-            yield
-    finally:
-        with contextlib.suppress(StoreError):
-            state.release(key, told)
+    key = claim_name(site)
+    own = Claim.of(data, secret)
+    losses: list[ConfigError] = []
+
+    def renew() -> None:
+        if state.acquire(key, told, CLAIM_S) or private is None or losses:
+            return
+        try:
+            _acquire(state, told, own, site, private)
+        except ConfigError as e:
+            losses.append(e)
+            on_loss()
+
+    with _kept_in(private, own, secret) if private else contextlib.nullcontext(str(own)) as told:
+        _acquire(state, told, own, site, private)
+        try:
+            with repeating(renew, RENEW_S):
+                yield
+        finally:
+            with contextlib.suppress(StoreError):
+                state.release(key, told)
+    if losses:
+        raise losses[0]
 
 
-def _kept_in(private: Path, claim: Claim) -> str:
-    """Write a claim for the site's other workers. Returns its part that does not depend on the files."""
-    with store_errors("the claim of this worker"):
-        (private / CLAIMS).mkdir(parents=True, exist_ok=True, mode=0o700)
-        write_whole(private / CLAIMS / claim.config, str(claim).encode())
-    return f"{claim.host} {claim.config}"
+@contextlib.contextmanager
+def _kept_in(private: Path, claim: Claim, secret: bytes) -> Iterator[str]:
+    """Keep a claim in a locked file for the site's other workers. Yields its part that does not depend on the files.
+
+    A copy of the folder has the file too, but neither its lock nor the folder's inode.
+    """
+    path = private / CLAIMS / secrets.token_hex(8)
+    with contextlib.ExitStack() as held:
+        with store_errors("the claim of this worker"):
+            path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+            folder = path.parent.stat()
+            told = f"{claim.host} {claim.config} {_keyed(secret, canonical([folder.st_dev, folder.st_ino]))}"
+            held.callback(_discard, path)
+            file = held.enter_context(path.open("xb", buffering=0))
+            wait_for_lock(file.fileno())
+            file.write(f"{told}\n{claim}".encode())
+        yield told
+
+
+def _discard(path: Path) -> None:
+    with contextlib.suppress(OSError):  # without its lock it counts for nothing
+        path.unlink()
 
 
 def _claim_of(told: str, private: Path | None) -> Claim | None:
-    """The whole claim of another worker; None if it is not in this private folder."""
+    """The whole claim of another worker; None unless that is at work in this very private folder."""
     if private is None:
         return Claim.parse(told)
-    claims = (Claim.parse(file.read_text(encoding="utf-8")) for file in matching(private / CLAIMS, "[!.]*"))
-    return next((claim for claim in claims if told == f"{claim.host} {claim.config}"), None)
+    for path in matching(private / CLAIMS, "[!.]*"):
+        with contextlib.suppress(OSError), open_regular(path) as file:  # its worker may just have ended
+            name, _, claim = file.read(LONGEST_CLAIM).decode(errors="replace").partition("\n")
+            if name == told and has_owner(file, path):
+                return Claim.parse(claim)
+    return None
 
 
 def _acquire(state: StateStore, told: str, own: Claim, site: str, private: Path | None) -> None:
@@ -233,7 +273,7 @@ def _acquire(state: StateStore, told: str, own: Claim, site: str, private: Path 
             return
         if time.monotonic() > until:
             if other is None:
-                hint = "give all workers of a site the same folder `private`, which has its budget and its ledger"
+                hint = "stop that worker, or share its folder `private`: a copy would split the ledger and the budget"
                 raise ConfigError(f"a worker with another private folder already serves site {site}", hint=hint)
             raise ConfigError(
                 f"{other.host} already serves site {site} with other data",

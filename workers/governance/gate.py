@@ -17,7 +17,7 @@ import structlog
 from quorate.infra.formats.safetensors_header import read_header
 from quorate.infra.state_store.stream import Author, Entry, StreamWriter
 from quorate.schemas.base import canonical, digest
-from quorate.schemas.errors import ApprovalPending, Refused
+from quorate.schemas.errors import ApprovalPending, LedgerOutOfDate, Refused
 from quorate.schemas.experiment import Experiment, Setting, SiteData
 from quorate.schemas.messages import Description, Header, Manifest, Task, TaskFailure
 from quorate.schemas.privacy import MaskedSum
@@ -28,6 +28,7 @@ from quorate.workers.governance.approvals import SHOWN, Approvals, as_agreed, ex
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.masks import MaskedSums
 from quorate.workers.governance.spending import RunKey, RunSpending
+from quorate.workers.governance.tally import Shortfall
 from quorate.workers.governance.withheld_scores import allowed_message
 
 if TYPE_CHECKING:
@@ -57,6 +58,7 @@ class Gate:
     def __init__(self, site: SiteData, stream: StreamWriter) -> None:
         self.site, self._stream = site, stream
         self._ledger, self._approvals = Ledger(site.private), Approvals(site.private)
+        self._shortfall = Shortfall(site)
         self._sums = MaskedSums(site) if site.policy.level == "masks" else None
         self.begin(None)
 
@@ -245,6 +247,8 @@ class Gate:
 
     def _check_budget(self, experiment: Experiment) -> None:
         if self.site.policy.epsilon and experiment.privacy:
+            if self._shortfall.in_words():
+                raise LedgerOutOfDate("the ledger is out of date, so the spent epsilon is unknown")
             budget.check(self.site, self._ledger.spending(), self._run, experiment, self._facts["kind"])
 
     def _line(self, what: Sent, to: str, data: bytes, **more: Any) -> SentRecord:

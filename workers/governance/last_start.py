@@ -15,6 +15,7 @@ from quorate.schemas.base import digest
 from quorate.schemas.experiment import SiteData
 from quorate.workers.governance.demands import Demands, weakened
 from quorate.workers.governance.ledger import Ledger
+from quorate.workers.governance.tally import Shortfall
 
 _LARGEST = 10**7
 _RECORD = TypeAdapter(list[Demands])
@@ -44,14 +45,16 @@ class LastStart:
 
     def weakenings(self, site: SiteData) -> list[str]:
         """Return each way in which the site protects less than its owner has last accepted."""
+        lost = Shortfall(site).in_words()
         try:
             starts = self._read()
         except OSError, ValueError:
-            return ["the record of that start is damaged, so check that the policy and the ledger are whole"]
-        return _changes(starts, Demands.of(site, self._folder))
+            return ["the record of that start is damaged, so check that the policy and the ledger are whole", *lost]
+        return [*_changes(starts, Demands.of(site, self._folder)), *lost]
 
     def accept(self, site: SiteData) -> None:
-        """Compare later starts with the site as it is now. Raises OSError."""
+        """Compare later starts with the site as it is now, and charge the releases that it has lost. Raises OSError."""
+        Shortfall(site).charge()
         self._write([Demands.of(site, self._folder)])
 
     def follow_ledger(self, site: SiteData) -> list[str]:
