@@ -144,12 +144,13 @@ class Policy(Frozen):
         """Whether a number of images is too small to be reported. Zero is not."""
         return 0 < count < self.smallest_count
 
-    def lines(self) -> list[str]:
-        """The policy in a few short lines for its owner."""
+    def lines(self, unit: str = "") -> list[str]:
+        """The policy in a few short lines for its owner. unit: that of the site's images, in words."""
+        rules = self._rules(unit or unit_word(self.unit))
         shared = ["a model of this site's images alone may go to other sites"] if self.share_own_model else []
-        return [f"protection {self.level}, so {_WHAT_LEAVES[self.level]}", *self._rules(), *shared]
+        return [f"protection {self.level}, so {_WHAT_LEAVES[self.level]}", *rules, *shared]
 
-    def _rules(self) -> Iterator[str]:
+    def _rules(self, unit: str) -> Iterator[str]:
         for name, allowed in (("methods", self.methods), ("backbones", self.backbones)):
             if allowed is not None:
                 yield f"{name}: {', '.join(allowed) or 'none'}"
@@ -160,7 +161,6 @@ class Policy(Frozen):
         if self.needs_masks:
             yield "only masked updates leave"
         if self.epsilon:
-            unit = unit_word(self.unit)
             whose = "together" if self.accounting == "exact" else "each"
             yield f"all runs spend epsilon {self.epsilon:g} per {unit} at most, with delta {self.delta:g} {whose}"
         if self.run_epsilon != RUN_EPSILON:

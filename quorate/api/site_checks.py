@@ -1,12 +1,12 @@
 """Compares the sites of an experiment with those that the coordinator knows, for `check` and `submit`."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from quorate.api.findings import Findings
 from quorate.api.site_obstacles import errors_of, obstacles
 from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced, announced_objectives, announced_terms
-from quorate.infra.sites.status import site_statuses
+from quorate.infra.sites.status import SiteStatus, site_statuses
 from quorate.infra.terminal.formatting import listed
 from quorate.schemas._site_classes import SiteClasses, lone_class_warnings, overview, unknown_class
 from quorate.schemas.advice import Command, Flag, advise
@@ -46,6 +46,7 @@ def check_sites(experiment: Experiment, findings: Findings) -> None:
     statuses = [known[name] for name in (*experiment.sites, *holder) if name in known]
     if online := [status.name for status in statuses if status.state == "online"]:
         findings.summary.append(f"Online: {listed(online)}.")
+    _name_left_out([known[name] for name in sites if name not in experiment.sites], findings)
     for status in statuses:
         if status.state == "online":
             findings.add_fact(", ".join(filter(None, (f"{status.name} is online", status.version, status.device))))
@@ -70,6 +71,14 @@ def checked_sites(experiment: Experiment) -> Findings:
     if findings.problems:
         raise findings.problems[0]
     return findings
+
+
+def _name_left_out(others: Iterable[SiteStatus], findings: Findings) -> None:
+    """Warn of those that are connected, however full the screen is. others: the sites that the experiment lacks."""
+    if names := [status.name for status in others if status.state not in ("offline", "invited", "unknown")]:
+        warning = f"connected, but left out of this run: {', '.join(names)} (to include a site, add it to `sites`)"
+        findings.warnings.append(warning)
+        findings.urgent.add(warning)
 
 
 def _compare_terms(
