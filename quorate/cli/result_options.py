@@ -17,6 +17,7 @@ from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.background import Background
 from quorate.schemas.errors import ConfigError, ModelNotChosen
 from quorate.use.result_lookup import Found, find_result
+from quorate.use.serving.model_choice import require_choice
 
 if TYPE_CHECKING:
     from quorate.use.open_model import Opened
@@ -55,12 +56,14 @@ def result_folder(wanted: Wanted) -> Iterator[Found]:
 
 @contextmanager
 def opened_model(
-    wanted: Wanted, *, against: "Opened | None" = None, classifies: bool = True, verbose: bool = True
-) -> Iterator["Opened"]:
+    wanted: Wanted, *, against: "Opened | None" = None, classifies: bool = True, verbose: bool = True,
+    is_served: bool = False,
+) -> Iterator["Opened"]:  # fmt: skip
     """The model that the options of MODEL choose. Prints its notes on stderr.
 
     against: the first model, if this is that of --against. The notes then name its options, and omit advice on its use.
     classifies: if false, they omit that advice too. verbose: if false, all background shares one short line.
+    is_served: others get its answers, so a site must choose between the joint model and a personal one.
     """
     with loading_torch():
         from quorate.compute.device import use_exact_arithmetic  # noqa: PLC0415
@@ -73,6 +76,8 @@ def opened_model(
             for note in opened.notes_on_state:
                 print_note(note)
             raise ModelNotChosen(error.message, hint=_for_second_model(error.hint)) if against else error
+        if is_served:
+            require_choice(wanted, opened.adapter.facts, opened.file.parent)
         notes = opened.notes_on_choice if against or not classifies else opened.notes
         for note in notes if verbose else _in_brief(notes):
             print_note("--against: " + _for_second_model(note) if against else note)

@@ -34,6 +34,9 @@ def serve(
     Post an image to /predict, or drop it on the page at /. The server also speaks the Open Inference Protocol at /v2,
     and has /health and /metrics. No image or feature reaches a file, the cache or the log.
 
+    After a private run, a site must choose: --owner NAME serves its personal model, which has no noise, and
+    --variant all serves the joint one.
+
     If QUORATE_SERVE_TOKEN is set, HTTP clients must send it as a bearer token. QUORATE_SERVE_TOKEN_FILE can name a file
     that holds it. The server never redirects, so callers stay on the address of a proxy.
 
@@ -52,7 +55,7 @@ def serve(
             from quorate.use.serving.predictor import Predictor  # noqa: PLC0415
 
         logs.setup("error")
-        with opened_model(Wanted(model, **choice)) as opened:
+        with opened_model(Wanted(model, **choice), is_served=True) as opened:
             classifier = opened.classifier.among(texts)
         which = opened.description.model if opened.description else ""
         with closing(Predictor(classifier, which)) as predictor, suppress(KeyboardInterrupt):

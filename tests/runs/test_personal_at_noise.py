@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import torch
 import yaml
-from click.testing import CliRunner
+from click.testing import CliRunner, Result
 from PIL import Image
 
 import quorate
@@ -18,11 +18,13 @@ from quorate.learning.inference.adapter_file import read_adapter
 from quorate.learning.linear.own_model import Head, OwnModel
 from quorate.learning.linear.personal_model import PersonalModel, adapt_noisy
 from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.reports.site_news import SiteNews
 from quorate.reports.site_results import run_scores
 from quorate.schemas.disclosure import Kind
 from quorate.use.export import model_card
+from quorate.use.result_lookup import find_result
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.scoring.alone import Alone
 from tests.support import card_data
@@ -88,6 +90,33 @@ def test_predict_uses_the_personal_model_and_names_it(sites: Federation) -> None
         assert name in CliRunner().invoke(cli, ["predict", "r", str(images), *PLUGIN, *more]).stderr
     first = quorate.load("r", plugins=[BACKBONE]).predict_proba([min(images.iterdir())])
     assert first.max() == pytest.approx(default[0]["top"][0]["probability"], abs=1e-4)
+
+
+def _served(model: str, *more: str) -> Result:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("uvicorn.Server.run", lambda *_: None)
+        return CliRunner().invoke(cli, ["serve", model, "--port", "0", *PLUGIN, *more])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("model", ["r", "r@5", "copy"])
+def test_serve_demands_a_choice_of_model(sites: Federation, tmp_path: Path, monkeypatch, model: str) -> None:
+    if model == "copy":  # as in a container, which has no site.yaml
+        model = find_result(Wanted("r", client="north"), tmp_path).run
+        monkeypatch.chdir(tmp_path)
+    refused = _served(model)
+    assert refused.exception.exit_code == 2 and "serving" not in refused.stdout
+    assert "--owner north" in refused.exception.hint and "--variant all" in refused.exception.hint
+    for option, value, name in (("--owner", "north", "personal model of north"), ("--variant", "all", "joint model")):
+        served = _served(model, option, value)
+        assert "serving r" in served.stdout and f"this is the {name}" in served.stderr
+
+
+@pytest.mark.slow
+def test_serve_needs_no_choice_where_there_is_one_model(sites: Federation, tmp_path: Path) -> None:
+    command("export", "r", "--to", str(tmp_path / "joint"), *PLUGIN)
+    assert "serving r, version 5" in _served(str(tmp_path / "joint")).stdout
+    assert "serving r, version 0" in _served("r@0").stdout
 
 
 @pytest.mark.slow
