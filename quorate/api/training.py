@@ -53,6 +53,7 @@ def train(
     rename: other names for classes, such as `{"n01": "tench"}`. Classes that get the same name become one.
     keep, drop: classes such as "unknown", which may stand for a missing label, to train on or to leave out.
     method, backbone, epsilon, public: as in `init`. name, callback, verbose, changes: as in `run`.
+    With `epsilon`, each owner adds all the noise, as sites do by default. With `secure_aggregation=True` they share it.
 
     The images are copied to `python/` in QUORATE_CACHE, and stay there. Raises what `init` and `run` raise.
     """
@@ -64,7 +65,7 @@ def train(
     if isinstance(method, Mapping):
         changes = {**changes, "method": method}
     names = _class_names(classes, rename)
-    training = _training(method, backbone, epsilon, public)
+    training = replace(_training(method, backbone, epsilon, public), has_masks=bool(changes.get("secure_aggregation")))
     of_public = training.read_public()
     answers = {key: list(as_texts(own)) for key, own in (("keep", keep), ("drop", drop)) if own}
     data, central = _copied(owners, test, names, name, answers, is_quiet=not verbose)
@@ -76,7 +77,7 @@ def train(
         print_warning(warning)
     result = run(experiment, name=name, callback=callback, verbose=verbose, **changes)
     if test is not None and result.test is None:
-        print_warning("`test` has no score; the test leaves out images that the model learns from")
+        print_warning("`test` has no score; the test leaves out images that a model may learn from")
     if verbose:
         print_ending(result)
     return result

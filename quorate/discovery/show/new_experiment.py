@@ -27,7 +27,7 @@ from quorate.discovery.options import Option
 from quorate.discovery.reading import Choices
 from quorate.discovery.show.central_test import CentralReading, CentralSource, read_central_test
 from quorate.discovery.show.confirmation import Confirmation
-from quorate.discovery.show.private_run import PrivateRun, is_one_clipped_sum, training_owners
+from quorate.discovery.show.private_run import PrivateRun, is_one_clipped_sum
 from quorate.discovery.show.public_folder import public_lines, public_text, without_public
 from quorate.infra import settings
 from quorate.infra.disk.file_status import is_dir
@@ -36,7 +36,7 @@ from quorate.infra.plugins import is_outside, load
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.models._image_model_names import image_model_params
 from quorate.models._recommended import pinned
-from quorate.orchestrator.experiment.best_settings import MASKS_FROM, TEST_SHARE, Setup, Size, best_settings
+from quorate.orchestrator.experiment.best_settings import TEST_SHARE, Setup, Size, best_settings
 from quorate.orchestrator.experiment.fitting_backbone import DOWNLOAD, fitting_backbone
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import Choice
@@ -65,8 +65,10 @@ model:
   backbone: {backbone}
   # {reason}{fit}
 {method}{public}
-# secure_aggregation: true  # masks each update; the sums can still expose an owner
+# secure_aggregation: true  # {masks}
 {options}"""
+MASKS = "masks each update; the sums can still expose an owner"
+SHARED_NOISE = "three or more owners then share the noise; real sites need a key holder for that"
 PRIVACY = "# privacy: {epsilon: 8}  # the noise that real sites add by default, at a cost in accuracy\n"
 AUGMENT = "# augment: [crop, flip, turn]  # if orientation is irrelevant (cells, not digits); default: [crop]\n"
 ROUNDS = "# rounds: {versions: 20}  # the most rounds of training; other keys: quorate list rounds\n"
@@ -88,6 +90,7 @@ class Training:
     """What the user has named. Raises ConfigError if `init` cannot write it.
 
     public: a folder of public images. test: the central test set. params: of the method; no file gets them.
+    has_masks: the caller adds secure aggregation to the experiment.
     """
 
     method: str | None = None
@@ -96,6 +99,7 @@ class Training:
     public: Path | None = None
     test: CentralSource | None = None
     params: dict[str, Any] = field(default_factory=dict)
+    has_masks: bool = False
 
     def __post_init__(self) -> None:
         if self.epsilon is not None and not (isinstance(self.epsilon, int | float) and 0.01 <= self.epsilon <= 10_000):
@@ -223,6 +227,7 @@ def experiment_for(
     )
     fit, why = (None, "") if is_outside(backbone) else choose_fit(found.paths, _choice(backbone))
     private = PrivateRun.of_owners(training.epsilon, owners) if training.epsilon else None
+    can_share_noise = bool(private) and is_one_clipped_sum(method)
     text = TEXT.format(
         name=json.dumps(name),
         data=_data_text(data, spell),
@@ -234,17 +239,14 @@ def experiment_for(
         reason=reason,
         fit=f"\n  fit: {fit}  # {why}" if fit else "",
         public=public_text(spell(Path(os.path.abspath(training.public)))) if training.public else "",
+        masks=SHARED_NOISE if can_share_noise else MASKS,
         **common_texts(method, backbone, found.objective, private),
     )
     notes: tuple[str, ...] = ()
     if private:
         drawn = owners_of(found, data, seed=0, independent=True)
-        has_masks = is_one_clipped_sum(method) and training_owners(drawn) >= MASKS_FROM
-        text = text.replace("\n# secure_aggregation:", "\nsecure_aggregation:") if has_masks else text
-        notes = (
-            *private.notes(shares_noise=has_masks),
-            *private.warnings(drawn, cache, has_masks=has_masks),
-        )
+        shares_noise = can_share_noise and training.has_masks
+        notes = (*private.notes(shares_noise=shares_noise), *private.warnings(drawn, cache, has_masks=shares_noise))
     if training.method or (private and found.objective == "captions"):
         _check(text, data, owners.classes, training.params)
     chosen = f"backbone {backbone}: {reason}" + (f"\nfit {fit}: {why}" if fit else "")
