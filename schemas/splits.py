@@ -41,6 +41,7 @@ class SplitRecord(Frozen):
     labels: by class, the hashes of its images' contents. A stored record may lack them.
     seen: the hashes of the contents and names of the images that these parts leave out (see `seen_images`).
     copies: for each set of copies or near copies, the hashes of its contents. Only intervals need them.
+    central_test: the hashes of the contents, names and groups of the images that it scores (see `central_images`).
     """
 
     keys: dict[Use, Keys] = Field(repr=False)
@@ -51,6 +52,7 @@ class SplitRecord(Frozen):
     labels: dict[str, Keys] = Field(default={}, repr=False, exclude_if=lambda labels: not labels)
     seen: dict[Scored, Keys] = Field(default={}, repr=False, exclude_if=lambda seen: not seen)
     copies: tuple[Keys, ...] = Field(default=(), repr=False, exclude_if=lambda copies: not copies)
+    central_test: Keys | None = Field(default=None, repr=False, exclude_if=lambda keys: keys is None)
 
     def without_labels(self) -> "SplitRecord":
         """Only the split."""

@@ -15,6 +15,7 @@ from quorate.data.image_list_cache import ImageListCache
 from quorate.data.images import UNREADABLE_HINT, Images
 from quorate.data.public_images import public_warnings, read_public, require_enough
 from quorate.data.splitting import owners as data_owners
+from quorate.data.splitting.central_images import without_owned_tests
 from quorate.data.splitting.label_records import changed_labels, relabelled_since
 from quorate.data.splitting.owners import Owners
 from quorate.data.splitting.run_split import Splitter, ignoring_copies
@@ -244,7 +245,7 @@ def read_data(experiment: Experiment, environment: Settings) -> tuple[Images, Ow
     images = (
         ignoring_copies(images) if "split" in experiment.legacy else splitter.with_copies(images, environment.cache)
     )
-    owners = splitter.first_owners(images)
+    owners = without_owned_tests(splitter.first_owners(images), images, environment.cache)
     owners.check_objective(experiment.objective)
     check_units(experiment, owners)
     return images, owners

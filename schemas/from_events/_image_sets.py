@@ -26,7 +26,8 @@ def digests(record: SplitRecord | None) -> dict[str, str]:
         return {}
     tested = [text for use, text in record.keys.items() if use in UNLEARNED]
     tested += () if record.keys.get("test") else record.folds
-    held_out = {"held_out_images": _digest([free])} if (free := record.keys.get("free")) else {}
+    unowned = record.central_test or record.keys.get("free")
+    held_out = {"held_out_images": _digest([unowned])} if unowned else {}
     return {"images": _digest(record.keys.values()), "test_images": _digest(tested), **held_out}
 
 

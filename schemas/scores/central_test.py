@@ -14,7 +14,7 @@ class CentralTest(Frozen):
     """The shared model on the central test set. Scores are shares from 0 to 1."""
 
     measure: Literal["accuracy", "AUC", "recall"] = Field(description="the mean AUC for labels, or the mean recall")
-    images: int = Field(description="without those that the model has learned from")
+    images: int = Field(description="without those that a model may learn from")
     value: float = Field(description="the score of the last version")
     low: float = Field(description="the lower end of its 95 % interval")
     high: float = Field(description="the upper end")

@@ -10,6 +10,7 @@ from dataclasses import replace
 import numpy as np
 
 from quorate.data.images import Images, Indices
+from quorate.data.splitting.central_images import with_recorded_central_test
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.splitting.split_records import (
     _all_images,
@@ -42,7 +43,8 @@ def seen_keys(images: Images, owners: Owners, record: SplitRecord) -> dict[Score
 
 
 def without_seen(owners: Owners, record: SplitRecord) -> Owners:
-    """Return the owners without the images that the record lists as seen."""
+    """Return the owners without the images that the record lists as seen, or leaves out of the central test."""
+    owners = with_recorded_central_test(owners, record)
     if not record.seen:
         return owners
     known = _Uses(record)

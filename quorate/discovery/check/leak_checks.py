@@ -109,7 +109,7 @@ def _untested(owners: Owners) -> Iterator[Finding]:
     counts = {"": owners.not_tested} | {f"{name}: ": owner.not_tested for name, owner in owners.held_out.items()}
     for where, count in counts.items():
         if count:
-            text = f"{where}the test leaves out {counted(count, 'image')} whose copies or groups owners learn from"
+            text = f"{where}the test leaves out {counted(count, 'image')} whose copies or groups owners may learn from"
             yield Finding("smaller test", text)
 
 

@@ -23,7 +23,7 @@ from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
 
 BY_LAST_FOLDER = Choices(layout=("**/{class}/*",))
-LEAVES_OUT = "the test leaves out those that the model learns from"
+LEAVES_OUT = "the test leaves out those that a model may learn from"
 
 
 @dataclass(frozen=True)
