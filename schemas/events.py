@@ -18,7 +18,7 @@ from quorate.schemas.migrations import behaviours
 from quorate.schemas.names import first_names
 from quorate.schemas.policy import Level
 from quorate.schemas.presets import has_narrow_preset
-from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent, unit_word
+from quorate.schemas.privacy import SPLIT_NUMBERS, Guarantee, PrivacySpent, unit_word
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.class_changes import ClassChanges
 from quorate.schemas.scores.headline import Headline
@@ -75,13 +75,14 @@ class Ancestor(Frozen, extra="ignore"):
 
     version: the one that was taken over; null at a site, which is not told.
     owners: the clients that trained in it. Null if that is not on record; its own ancestors are then unknown too.
-    at_sites: it is known to have been no simulation.
+    at_sites: it is known to have been no simulation. privacy: of its joint model, if that is known to have any.
     """
 
     run: str
     version: int | None = None
     owners: tuple[str, ...] | None = None
     at_sites: bool = Field(default=False, exclude_if=operator.not_)
+    privacy: Guarantee | None = Field(default=None, exclude_if=operator.not_)
 
     def has_owner(self, name: str) -> bool:
         """Whether this client, or a client of this site, trained in the run."""
@@ -91,7 +92,7 @@ class Ancestor(Frozen, extra="ignore"):
 class StartedEvent(Facts):
     """The run began. virtual: its clock is simulated. site: the one that has kept this copy of a result.
 
-    earlier: in a site's copy, the run that this one started from.
+    earlier: in a site's copy, the run that this one started from. earlier_privacy: that of its model.
     personal_models, untrained_shared: what the method is like. A site's copy and some stored runs do not say it.
     split_numbers: in a site's copy, as in `ClosedEvent` for any sum.
     plugin_code: a digest of the code of each plugin from outside Quorate. A stored run may lack it.
@@ -104,6 +105,7 @@ class StartedEvent(Facts):
     virtual: bool = True
     site: str = ""
     earlier: str = ""
+    earlier_privacy: Guarantee | None = None
     personal_models: bool = False
     untrained_shared: bool = False
     split_numbers: bool = False
@@ -158,7 +160,8 @@ class StartedEvent(Facts):
             if self.site:
                 scores = "the scores shown and this site's own models are not private"
             unit = "image file" if unit == "image" else unit_word(unit)  # a picture may have been saved again
-            return f"the model is private for each {unit}{budget}{masked}; {scores}"
+            what = "this run" if self.experiment.get("start_from") else "the model"
+            return f"{what} is private for each {unit}{budget}{masked}; {scores}"
         private = f"the model is private{budget}"
         if self.experiment.get("start_from"):
             private = f"the noise{budget} covers this run and not the earlier model of start_from"

@@ -201,6 +201,19 @@ class MaskRequest(Frozen):
     seeds: tuple[SealedSeed, ...]
 
 
+def rounded_up(epsilon: float) -> float:
+    """Return it with two decimals, so that it never promises too much."""
+    return ceil(100 * epsilon - 1e-6) / 100
+
+
+class Guarantee(Frozen, extra="ignore"):
+    """The differential privacy of a joint model, with all runs that it descends from."""
+
+    epsilon: float = Field(ge=0, le=1e12)
+    delta: float = Field(gt=0, lt=1)
+    unit: Unit = "client"
+
+
 class PrivacySpent(Frozen):
     """The guarantee of differential privacy for all versions up to one."""
 
@@ -211,9 +224,18 @@ class PrivacySpent(Frozen):
     noise_multiplier: float
     clip: float = Field(description="the clipping norm after this version")
     unit: Unit = "client"
+    whole_epsilon: float | None = Field(
+        default=None,
+        exclude_if=operator.not_,
+        description="after `start_from`: the model's epsilon with all earlier runs. Absent if one of them had no "
+        "privacy or another unit, or is not on record; the model then has no such guarantee",
+    )
 
     def __str__(self) -> str:
-        return f"epsilon {self.rounded:g} of {self.budget:g} at delta {self.delta:g}"
+        own = f"{self.rounded:g} of {self.budget:g}"
+        if self.whole_epsilon:
+            return f"epsilon {rounded_up(self.whole_epsilon):g} at delta {self.delta:g} in all, and {own} in this run"
+        return f"epsilon {own} at delta {self.delta:g}"
 
     @property
     def rounded(self) -> float:

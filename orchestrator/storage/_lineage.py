@@ -12,7 +12,7 @@ from pydantic import TypeAdapter
 
 from quorate.infra.disk.file_status import is_file
 from quorate.infra.disk.files import read_whole
-from quorate.orchestrator.storage import keys, run_folder
+from quorate.orchestrator.storage import keys, run_folder, whole_privacy
 from quorate.orchestrator.storage.commits import LARGEST
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.adapter import AdapterFacts
@@ -28,7 +28,8 @@ def lineage(run: str, version: int | None, events: Sequence[Event]) -> list[Ance
     is_whole = events and not started.site
     owners = tuple(sorted(Evaluations(events).clients)) if is_whole else None
     at_sites = bool(is_whole and started.experiment.get("sites"))
-    return [Ancestor(run=run, version=version, owners=owners, at_sites=at_sites), *ancestors(events)]
+    privacy = whole_privacy.of_model(events, version)
+    return [Ancestor(run=run, version=version, owners=owners, at_sites=at_sites, privacy=privacy), *ancestors(events)]
 
 
 def ancestors(events: Sequence[Event]) -> list[Ancestor]:
@@ -42,8 +43,9 @@ def ancestors(events: Sequence[Event]) -> list[Ancestor]:
 def recorded(path: str, facts: AdapterFacts) -> list[dict[str, object]]:
     """The ancestors of a run that starts from the adapter at this path, as its journal holds them."""
     folder = run_folder.find_adapter(Path(path)).parent
-    found = _of_export(folder, facts) or lineage(facts.run, facts.version, _journal_beside(folder, facts))
-    return [ancestor.model_dump(mode="json") for ancestor in found]
+    latest, *others = _of_export(folder, facts) or lineage(facts.run, facts.version, _journal_beside(folder, facts))
+    privacy = latest.privacy or whole_privacy.on_disk(path, facts.run, facts.version, facts.first_sha256)
+    return [ancestor.model_dump(mode="json") for ancestor in (latest.model_copy(update={"privacy": privacy}), *others)]
 
 
 def _of_export(folder: Path, facts: AdapterFacts) -> list[Ancestor]:

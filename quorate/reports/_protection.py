@@ -7,6 +7,7 @@ from quorate.data.multimaps import lists_by_key
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.outcome._sentences import Detail
 from quorate.orchestrator.privacy.budget import group_epsilon
+from quorate.orchestrator.storage.whole_privacy import composed
 from quorate.reports.document import Markdown, Section, sentence
 from quorate.reports.exported import Exported
 from quorate.schemas.disclosure import kinds
@@ -16,7 +17,7 @@ from quorate.schemas.method_profile import profile_of
 from quorate.schemas.migrations import reports as stored_reports
 from quorate.schemas.names import joined
 from quorate.schemas.policy import Level, Policy
-from quorate.schemas.privacy import NOISY_UPDATES, PrivacySpent, keeps_scores, unit_word
+from quorate.schemas.privacy import NOISY_UPDATES, Guarantee, PrivacySpent, keeps_scores, rounded_up, unit_word
 from quorate.schemas.report import Report
 
 _MOST_SITES = 8
@@ -46,9 +47,10 @@ EXACT_AT_SITE = (
     "The run's privacy budget does not cover this export's figures. The card's counts and scores are exact, and so are "
     "the model's temperature and thresholds, if it has any. They come from this site's images, without noise."
 )
+_RUN_ALONE = 'Only the epsilon "in all" covers the earlier runs too. The other figures are of this run alone.'
 _EARLIER_MODEL = (
-    "Epsilon does not cover what the earlier model had learned. If that had no privacy, this one has none for the "
-    "earlier images either."
+    "Epsilon does not cover what the earlier model had learned, so this model has no guarantee as a whole: an earlier "
+    "run had no privacy or another unit, or is not on record."
 )
 
 
@@ -83,6 +85,8 @@ def _hidden_by(report: Report, started: StartedEvent) -> Iterator[str]:
     if has_noise:
         spent = f": {report.privacy}" if report.privacy else ""
         yield f"Added noise limits what the model reveals (differential privacy{spent})."
+    if whole := _whole_at_site(started):
+        yield f"With the earlier runs, the joint model has at most epsilon {rounded_up(whole.epsilon):g} in all."
     if is_masked and not (has_noise or started.has_split_numbers or started.has_coarse_numbers):
         yield _ONLY_MASKS
         yield Detail(_COMPARISON)
@@ -116,8 +120,15 @@ def section(report: Report, started: StartedEvent, evaluations: Evaluations, exp
     is_personal = export and export.facts.client
     said += [_NO_GUARANTEE] if is_personal else _guarantees(report.privacy, started, evaluations)
     if started.experiment.get("privacy") and started.experiment.get("start_from"):
-        said.append(_EARLIER_MODEL)
+        has_whole = (report.privacy and report.privacy.whole_epsilon) or _whole_at_site(started)
+        said.append(_RUN_ALONE if has_whole else _EARLIER_MODEL)
     return Section("privacy", "Privacy", said, role="background")
+
+
+def _whole_at_site(started: StartedEvent) -> Guarantee | None:
+    """A site's copy has the budget of the run, and not what it has spent."""
+    budget = started.experiment.get("privacy")
+    return composed(started.earlier_privacy, Guarantee.model_validate(budget)) if budget else None
 
 
 def has_exact_figures(started: StartedEvent, export: Exported | None) -> bool:

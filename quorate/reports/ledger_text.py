@@ -5,13 +5,12 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
-from math import ceil
 from typing import Any
 
 from rich.table import Table
 
 from quorate.infra.terminal.formatting import counted, one_line, percent, size, table
-from quorate.schemas.privacy import SPLIT_NUMBERS
+from quorate.schemas.privacy import SPLIT_NUMBERS, rounded_up
 from quorate.schemas.site_records import SentRecord
 
 ACCURACIES = {
@@ -84,7 +83,7 @@ def summarise(records: Iterable[SentRecord]) -> list[RunSummary]:
 
 def epsilon_text(epsilon: float) -> str:
     """Return it rounded up to two decimals."""
-    return f"{ceil(100 * epsilon - 1e-6) / 100:g}"
+    return f"{rounded_up(epsilon):g}"
 
 
 def summary_table(summaries: Iterable[RunSummary]) -> Table:

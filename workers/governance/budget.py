@@ -1,13 +1,12 @@
 """Whether a run fits into a site's privacy budget. The owner is asked if it does not, or takes much of it."""
 
 from dataclasses import replace
-from math import ceil
 
 from quorate.learning.privacy.accounting import cost_of
 from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.policy import Policy
-from quorate.schemas.privacy import Privacy
+from quorate.schemas.privacy import Privacy, rounded_up
 from quorate.schemas.site_terms import rounded_down
 from quorate.workers.governance.questions import Questions
 from quorate.workers.governance.spending import ROUNDING, RunKey, RunSpending, Spending
@@ -26,7 +25,7 @@ def check(site: SiteData, spending: Spending, run: RunKey, experiment: Experimen
         return
 
     def ask(topic: str, facts: object, lack: str) -> None:
-        total = ceil(100 * _at_most(policy, spending, run, privacy) - 1e-6) / 100
+        total = rounded_up(_at_most(policy, spending, run, privacy))
         question = f"Budget: for run {run[0]}, this site {lack}. If you approve, all runs spend up to {total:g}."
         reason = f"this site {lack}, so its owner is asked"
         Questions(site.private).require(run[0], experiment, topic, facts, question=question, reason=reason)

@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from math import ceil
 
 from pydantic import ValidationError
 
@@ -20,6 +19,7 @@ from quorate.learning.privacy.accounting import epsilon_of
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import LedgerError
 from quorate.schemas.experiment import SiteData
+from quorate.schemas.privacy import rounded_up
 from quorate.schemas.site_records import NOWHERE, SentRecord, Tally
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.spending import Spending
@@ -66,7 +66,7 @@ class Shortfall:
         for line in lines:
             whole.add(line)
         counts = f"{known.releases} of the {known.releases + whole.releases} releases that the coordinator has counted"
-        before, after = (ceil(100 * spending.charged(self._policy) - 1e-6) / 100 for spending in (known, whole))
+        before, after = (rounded_up(spending.charged(self._policy)) for spending in (known, whole))
         cure = f"restore the newest {self._ledger.path}, or confirm that epsilon {after:g} is spent, and not {before:g}"
         return [f"the ledger has only {counts} ({cure})"]
 

@@ -1,0 +1,74 @@
+"""The privacy of a model after `start_from`: that of its own run and of all earlier ones together.
+
+A model has no guarantee if one of these runs had no privacy, had another unit, or is not on record. A run records the
+guarantee of the earlier model when it begins, so that stays known after the earlier run has been deleted.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from math import inf
+from pathlib import Path
+
+from quorate.learning.privacy.accounting import cost_of, epsilon_of
+from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage.journal import read_journal
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.events import ClosedEvent, ContinuedEvent, StartedEvent, first, of_type
+from quorate.schemas.privacy import Guarantee, Privacy, PrivacySpent
+from quorate.schemas.run_records import Event
+
+
+def composed(earlier: Guarantee | None, own: Guarantee | Privacy | PrivacySpent) -> Guarantee | None:
+    """Return the guarantee of both together, at the delta of the later one. Gaussian releases compose exactly."""
+    if earlier is None or earlier.unit != own.unit:
+        return None
+    cost = cost_of(earlier.epsilon, earlier.delta) + cost_of(own.epsilon, own.delta)
+    return Guarantee(epsilon=epsilon_of(cost, own.delta), delta=own.delta, unit=own.unit)
+
+
+def with_earlier(spent: PrivacySpent | None, events: Sequence[Event]) -> PrivacySpent | None:
+    """Return what the run of this journal has spent, with its `whole_epsilon` if there is one."""
+    whole = spent and composed(_of_earlier_model(events), spent)
+    return spent.model_copy(update={"whole_epsilon": whole.epsilon}) if spent and whole else spent
+
+
+def of_model(events: Sequence[Event], version: int | None = None) -> Guarantee | None:
+    """Return the guarantee of a version of the run of this journal; by default that of its last one."""
+    if version == 0:
+        return _of_earlier_model(events)
+    own = _of_run(events, version)
+    if own and first(events, StartedEvent).experiment.get("start_from"):
+        return composed(_of_earlier_model(events), own)
+    return own
+
+
+def on_disk(path: str, run: str, version: int, sha256: str, before: float = inf) -> Guarantee | None:
+    """Return the guarantee of a model whose run is still here. before: Unix seconds; its run began earlier."""
+    for file in (Path(path), run_folder.FOLDER / run / run_folder.ADAPTER, run_folder.FOLDER / run / run_folder.BEST):
+        with suppress(ConfigError):
+            events = read_journal(file.parent)
+            may_be_it = _of_run(events, version) and events[0].wall < before
+            if may_be_it and run_folder.checked_adapter(file).facts.first_sha256 == sha256:
+                return of_model(events, version)
+    return None
+
+
+def _of_run(events: Sequence[Event], version: int | None) -> Guarantee | None:
+    """That of the run alone. A site's copy knows only the budget, which is an upper bound."""
+    started = first(events, StartedEvent)
+    if started.site and (budget := started.experiment.get("privacy")):
+        return Guarantee.model_validate(budget)
+    closed = [facts for event, facts in of_type(events, ClosedEvent) if version is None or event.version <= version]
+    spent = next((facts.privacy for facts in reversed(closed) if facts.privacy), None)
+    return Guarantee.model_validate(spent.model_dump()) if spent else None
+
+
+def _of_earlier_model(events: Sequence[Event]) -> Guarantee | None:
+    """A stored run may not have recorded it."""
+    started = first(events, StartedEvent)
+    start = first(events, ContinuedEvent)
+    if not start.run:
+        return started.earlier_privacy
+    if start.ancestors and start.ancestors[0].privacy:
+        return start.ancestors[0].privacy
+    return on_disk(str(started.experiment.get("start_from")), start.run, start.version, start.sha256, events[0].wall)
