@@ -34,7 +34,8 @@ A class that the data no longer have is among its own names if these images are 
 class SplitRecord(Frozen):
     """The parts of the images of a run, and of the runs that it started from.
 
-    keys: by use, the hashes of the images' contents, names and groups. is_complete: no earlier run lacked a record.
+    keys: by use, the hashes of the images' contents, names and groups, and of the pictures that are units of privacy.
+    is_complete: no earlier run lacked a record.
     keeps_groups: the images have groups, and the partition kept each with one client.
     had_folds: this run or an earlier one has cross-validated, so far more than 60 % of the images are for training.
     folds: if the run cross-validates, the hashes of the contents, names and groups of the training images in each fold.

@@ -4,14 +4,15 @@ The separator is the one that gives the wanted columns. `csv.Sniffer` cannot cho
 comma, and finds none below a title. Python's `csv` limits a cell to 131,072 characters.
 """
 
+import _csv
 import csv
 import io
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
-from itertools import islice
+from itertools import chain, islice
 from pathlib import Path
 
 from quorate.infra.disk.files import read_whole
@@ -22,6 +23,7 @@ from quorate.infra.formats.workbooks import BEGINNINGS, Formatting, read_workboo
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import digest
 from quorate.schemas.errors import DataError
+from quorate.schemas.skipped_errors import is_skipping, raise_or_skip
 
 LARGEST = 128 * 2**20
 """Bytes of the largest file."""
@@ -40,6 +42,7 @@ EVERY_SPACE = "  "
 """Unlike a single space, this separator also cuts what stands before a file's name, as in lines of `label path`."""
 ALL_SEPARATORS = (*SEPARATORS, "|", " ", EVERY_SPACE)
 
+_NOT_TEXT = re.compile("[\0\N{REPLACEMENT CHARACTER}]")
 _FILE_NAME = re.compile(r".*\.[a-zA-Z][a-zA-Z0-9]{2,4}")
 _CAPTIONS = re.compile(rb"(?i)(?!.*(label|class))(.*\t)?(title|caption)[\t\r\n]")
 _FLICKR30K = re.compile(rb"image_name\| ?comment_number\|")
@@ -77,10 +80,7 @@ class Table:
     def rows(self, first: int = 1) -> Iterator[Row]:
         """The rows from number `first` on, without empty ones. Raises DataError that names the row."""
         number = line = 0
-        quote = None if self._has_bare_quotes or _FLICKR30K.match(self.data) else '"'
-        reader = csv.reader(
-            self._lines(), delimiter=self.separator[0], quotechar=quote, skipinitialspace=True, strict=True
-        )
+        reader = self._reader(self._lines())
         try:
             for number, cells in enumerate(reader, start=1):
                 line = reader.line_num
@@ -93,6 +93,32 @@ class Table:
             reason = "a quotation mark opens a cell here, and none closes it" if unclosed else f"this is not CSV: {e}"
             hint = "a quotation mark within a cell is written twice"
             raise DataError(f"{self.file}: row {number + 1}: {reason}", hint=hint) from None
+
+    def without_broken_lines(self) -> "Table":
+        """The table with a blank for each line that `rows` would stop at, or that is not text. See `raise_or_skip`."""
+        lines = io.StringIO(self.data.decode(), newline="").readlines()
+        unreadable = (i for i, line in enumerate(lines) if len(line) > LONGEST or _NOT_TEXT.search(line))
+        for place in chain(unreadable, self._broken_rows(lines)):
+            raise_or_skip(DataError(f"{self.file}: line {place + 1} cannot be read as a row"))
+            lines[place] = "\n"
+        return replace(self, data="".join(lines).encode())
+
+    def _broken_rows(self, lines: Sequence[str]) -> Iterator[int]:
+        """Yield the place of each line that begins a row that is not CSV, and go on at the next line."""
+        start = 0
+        while start < len(lines):
+            reader = self._reader(lines[i] for i in range(start, len(lines)))
+            done = 0
+            with suppress(csv.Error):
+                for _ in reader:
+                    done = reader.line_num
+                return
+            yield start + done
+            start += done + 1
+
+    def _reader(self, lines: Iterable[str]) -> "_csv.Reader":
+        quote = None if self._has_bare_quotes or _FLICKR30K.match(self.data) else '"'
+        return csv.reader(lines, delimiter=self.separator[0], quotechar=quote, skipinitialspace=True, strict=True)
 
     def short_titles(self, header: Sequence[str]) -> Sequence[str]:
         """The titles without the groups above them. These name the columns too."""
@@ -140,7 +166,8 @@ def open_table(
         return Table(file, json_tables.as_csv(file, data))
     text = _decoded(file, data, encoding or "utf-8")
     separators = ["|"] if _FLICKR30K.match(text.data) else separators
-    return max((_best_header(replace(text, separator=s), fit) for s in separators), key=lambda pair: pair[0])[1]
+    table = max((_best_header(replace(text, separator=s), fit) for s in separators), key=lambda pair: pair[0])[1]
+    return table.without_broken_lines() if is_skipping() else table
 
 
 def with_joined_header(table: Table, fit: Fit) -> Table:
@@ -205,10 +232,10 @@ def _best_header(table: Table, fit: Fit) -> tuple[int, Table]:
 def _decoded(file: Path, data: bytes, encoding: str) -> Table:
     """The table in a text file. Raises DataError if it is not text of that encoding."""
     try:
-        text, used = decode(data, encoding)
+        text, used = decode(data, encoding, "replace" if is_skipping() else "strict")
     except UnicodeDecodeError as e:
         raise _wrong_encoding(file, e, decode(data, encoding, "replace").encoding) from None
-    if "\0" in text:
+    if "\0" in text and not is_skipping():
         row = _last_row(text[: text.index("\0")])
         hint = "save it as UTF-8; or, for UTF-16, set `encoding: utf-16-le` or add " + Flag("encoding", "utf-16-le")
         raise DataError(f"{file}: row {row}: a zero byte is not text", hint=hint)

@@ -14,6 +14,7 @@ from quorate.data.encoding.features import Features
 from quorate.data.image_list_cache import ImageListCache
 from quorate.data.images import UNREADABLE_HINT, Images
 from quorate.data.public_images import public_warnings, read_public, require_enough
+from quorate.data.reading.group_ids import patients_apart
 from quorate.data.splitting import owners as data_owners
 from quorate.data.splitting.central_images import without_owned_tests
 from quorate.data.splitting.label_records import changed_labels, relabelled_since
@@ -240,8 +241,9 @@ def read_data(experiment: Experiment, environment: Settings) -> tuple[Images, Ow
     if experiment.data is None:
         sites = ", ".join(experiment.sites or ())
         raise ConfigError(f"the data are at {sites} and can only be checked there", hint=Command("check", "site.yaml"))
-    images = data_owners.read_images(as_read(experiment.data, experiment), environment.cache)
     splitter = Splitter.of(experiment, experiment.data)
+    with patients_apart(splitter.independent):
+        images = data_owners.read_images(as_read(experiment.data, experiment), environment.cache)
     images = (
         ignoring_copies(images) if "split" in experiment.legacy else splitter.with_copies(images, environment.cache)
     )

@@ -40,10 +40,14 @@ def with_contents(images: Images) -> Images:
 
 
 class ImageTracker:
-    """Finds the images of a list where they are now. read: lists the data set again, or raises DataError."""
+    """Finds the images of a list where they are now. read: lists the data set again, or raises DataError.
 
-    def __init__(self, listed: Images, read: Callable[[], Images]) -> None:
+    keeps_damaged: a file that can no longer be decoded stays, so that the task that needs it fails and names it.
+    """
+
+    def __init__(self, listed: Images, read: Callable[[], Images], *, keeps_damaged: bool = True) -> None:
         self._listed, self._read = listed, read
+        self._keeps_damaged = keeps_damaged
         self._stamps = dict(zip(PathList(listed.paths).strings, listed.stamps, strict=True))
         self._new_contents: dict[Path, str] = {}
         self._moved: dict[Path, Path | None] = {}
@@ -70,7 +74,7 @@ class ImageTracker:
         now = before | self._new_contents
         others = {content: path for path, content in now.items() if before.get(path) != content}
         self._moved = {
-            path: others.get(content) or (path if _is_damaged(path) else None)
+            path: others.get(content) or (path if self._keeps_damaged and _is_damaged(path) else None)
             for path, content in before.items()
             if now[path] != content
         }
@@ -94,7 +98,6 @@ def content_of(path: Path) -> str:
 
 
 def _is_damaged(path: Path) -> bool:
-    """A damaged file stays in the run, so that its owner learns of it."""
     try:
         image_files.verify(path)
     except DataError:

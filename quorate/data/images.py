@@ -25,6 +25,7 @@ from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import alike, difference, normalise_name, reading
 from quorate.schemas.objective import Objective
+from quorate.schemas.skipped_errors import is_skipping, raise_or_skip
 
 Indices = npt.NDArray[np.int64]
 """Positions in an Images, int64."""
@@ -48,7 +49,7 @@ UNREADABLE_HINT = "repair the file, or leave such files out: data.params.on_unre
 
 _PER_IMAGE = (
     "domains", "clients", "parts", "groups", "texts", "unknown", "names", "contents", "stamps", "copies", "corrected",
-    "selection", "near_copies",
+    "selection", "near_copies", "pictures",
 )  # fmt: skip
 
 
@@ -60,6 +61,7 @@ class Images:
     groups: the group of each image, or empty. The usual split keeps a group together: variants of one drawing, say.
     group_spellings: other names of the groups, by which the records of earlier runs may know them.
     skipped: files that were left out because they cannot be read. They are not moved.
+    unusable: sentences on the files and rows that a site at the level `noise` has passed over.
     ignored: the number of files and folders that do not belong to the data. notes: sentences on how the data were read.
     warnings: sentences on what may be wrong with that. findings: both with their kinds; not in a stored list.
     splits: domains with the name of a part of a split, e.g. `test`. They may be either.
@@ -70,6 +72,7 @@ class Images:
     Empty if a label that the data never name is absent, as in a list of labels. `label_matrix` applies both.
     names: the original name of each file, if the data set is not in their order.
     contents, stamps: a hash of each file, and a sign of its last change. Empty until `image_contents` adds them.
+    pictures: a hash of each image's pixels; blank if it cannot be decoded. Empty until `pictures` adds them.
     copies: a key for each image, which is the same for copies of one picture. Empty until `image_copies` adds them.
     near_copies: the same for sets of near copies, if the sides of the images are fixed. Otherwise `copies` has these.
     is_val_added: the data give a split, but Quorate chose its validation images.
@@ -111,6 +114,8 @@ class Images:
     dropped_from_training: int = 0
     has_uncounted_review: bool = False
     selection: tuple[str, ...] = ()
+    pictures: tuple[str, ...] = ()
+    unusable: tuple[str, ...] = ()
 
     def __len__(self) -> int:
         return len(self.paths)
@@ -215,7 +220,9 @@ def spellings(kind: str, names: Iterable[str]) -> dict[str, str]:
     if clash := alike(spelled.values()):
         reason = "CLIP reads lower case and cannot tell them apart" if kind == "classes" else "they read the same"
         message = "{} {!r} and {!r} differ in {} only".format(kind, *clash, difference(*clash))
-        raise DataError(message, hint=f"{reason}; use one spelling for both")
+        raise_or_skip(DataError(message, hint=f"{reason}; use one spelling for both"))
+        first = {reading(name): name for name in sorted(spelled.values(), reverse=True)}
+        return {name: first[reading(own)] for name, own in spelled.items()}
     return spelled
 
 
@@ -234,7 +241,7 @@ def check_files(
             (_check_header if on_unreadable == "fail" else _check_pixels)(image.path)
             readable.append(image)
         except DataError as e:
-            if on_unreadable == "fail":
+            if on_unreadable == "fail" and not is_skipping():
                 errors.add(DataError(f"{image.at}{e.message}", hint=e.hint or UNREADABLE_HINT))
             else:
                 skipped.append(image.path)

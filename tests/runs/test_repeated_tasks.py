@@ -109,7 +109,7 @@ def test_two_workers_that_answer_at_the_same_time_send_one_draw(tmp_path):
     both_have_trained = threading.Barrier(2)
 
     def answer(_):
-        answers = Answers(tmp_path, "r", "north", Privacy(epsilon=8), "contents", "experiment")
+        answers = Answers(tmp_path, "r", "north", Privacy(epsilon=8), "experiment")
         assert answers.earlier("question") is None
         draw = {"x": torch.randn(8)}
         both_have_trained.wait(60)

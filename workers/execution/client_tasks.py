@@ -40,7 +40,7 @@ from quorate.learning.pipeline import (
     write_update,
 )
 from quorate.learning.privacy.share import REPLACES, Share
-from quorate.learning.privacy.units import training_groups, training_hash
+from quorate.learning.privacy.units import training_groups
 from quorate.learning.training import one_thread
 from quorate.learning.update_stack import Row, read_labels, write_stack
 from quorate.schemas.base import derive
@@ -363,8 +363,7 @@ class ClientTask(TaskInputs):
         if not (site and privacy):
             return None
         choice.bind(site.data.private, self.task.run, self.sent)
-        contents = training_hash(self.owner(slot))
-        answers = Answers(site.data.private, self.task.run, slot.client, privacy, contents, scope_of(self.setting))
+        answers = Answers(site.data.private, self.task.run, slot.client, privacy, scope_of(self.setting))
         return replace(answers, on_answer=self.gate.expect_update) if self.gate else answers
 
     def _noisy_counts(self, slot: ClientSlot, found: Evaluation) -> NoisyCounts | None:
@@ -373,7 +372,7 @@ class ClientTask(TaskInputs):
         has_exact_model = self.method.has_personal_models and not self.method.traits.noisy_state
         is_due = experiment.evaluate.noisy_scores and self.has_last_version and not has_exact_model
         answers = self._answers(slot) if is_due else None
-        if not (self.gate and answers and answers.has_same_data()):
+        if not (self.gate and answers and answers.has_any()):
             return None
         weights = weights_of_test_images(found.owner, answers.budget.unit)
         exact = ExactCounts.of(found.test, found.zero_shot, weights, len(self.setting.classes))

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 
 from quorate.data.encoding._statistics import image_features
 from quorate.data.encoding.features import Features
@@ -58,9 +59,12 @@ def needs_of(task: Task, method: Method, resources: Resources) -> list[Need]:
 def _of_owners(task: Task, method: Method, resources: Resources) -> Iterator[Need]:
     """Each owner needs the backbone of its own adapter. One that trains in a tower needs it for zero-shot scores."""
     owners, by_variant = resources.owners_in(task), dict[Method, list[Owner]]()
+    modified: dict[Path, int] = {}
     for name, owner in (owners.clients | owners.held_out).items():
         variant = method.variant(method.adapter_of(name) or ALL, name if name in owners.clients else "")
-        by_variant.setdefault(variant if method.traits.mixed else method, []).append(owner)
+        by_variant.setdefault(variant if method.traits.mixed else method, []).append(
+            resources.available(owner, modified)
+        )
     for variant, own in by_variant.items():
         yield Need(_features(task, variant.other_backbone, resources), tuple(own))
         if owners.objective == "captions":

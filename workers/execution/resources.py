@@ -236,6 +236,21 @@ class Resources:
             self._available[owner] = (now, current)
         return current or owner
 
+    def with_usable_images[T](self, work: Callable[[], T]) -> T:
+        """Do the work of a task. If a file is lost meanwhile, a site at `noise` does it again without that image."""
+        while True:
+            try:
+                return work()
+            except DataError:
+                if not (self.adds_noise and self._notices_changes()):
+                    raise
+
+    def _notices_changes(self) -> bool:
+        """Check every file, also in folders that were not modified. Returns whether any image has changed."""
+        before = {owner: tuple((known or owner).images.paths) for owner, (_, known) in self._available.items()}
+        self._available.clear()
+        return any(tuple(self.available(owner).images.paths) != paths for owner, paths in before.items())
+
     def _changed(self, owner: Owner) -> Owner | None:
         """The owner after files were moved or deleted; None if all are in their places."""
         listed, tracker = owner.images.paths, self._trackers.get(owner)

@@ -10,7 +10,10 @@ import structlog
 from quorate.data.image_contents import ImageTracker, with_contents
 from quorate.data.image_list_cache import FileId, ImageListCache
 from quorate.data.images import Images
+from quorate.data.pictures import with_pictures
+from quorate.data.reading.group_ids import patients_apart
 from quorate.data.splitting._scoring_split import ScoringSplitter
+from quorate.data.splitting.central_images import with_central_keys
 from quorate.data.splitting.copy_records import with_copy_sets, with_recorded_copies
 from quorate.data.splitting.label_records import with_labels, with_relabelled
 from quorate.data.splitting.owners import Owners, read_images
@@ -33,6 +36,7 @@ from quorate.workers.governance.approvals import as_agreed
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.rare_images import without_rare_images
 from quorate.workers.privacy import choice
+from quorate.workers.privacy.answers import NEW_NAME, has_answered
 from quorate.workers.privacy.usable_images import Usable, images_of_one_owner
 from quorate.workers.privacy.weak_units import Promise, WeakUnits
 
@@ -83,25 +87,39 @@ class RunData:
         """List and split the images. Returns the record unless a site keeps it, and what to say about the split."""
         start = self._setting.earlier
         earlier = [self._record_of(start)] if start else []
-        images = self._splitter.with_copies(self._listed(refresh=True), self._cache, *earlier)
+        fixed = self._fixed_record()
+        images = self._splitter.with_copies(self._listed(refresh=not fixed), self._cache, *earlier)
         record, changes = self._splitter.decide(images, earlier)
         namesake = self._records.read(self._run, draft=self._splitter.cross_validates) if self._records else None
         if namesake and _sides(namesake) != _sides(record):
             record = self._beside(namesake.without_labels(), images, earlier)
         if not self._setting.experiment.evaluate.all_images:
             record = with_labels(record, images, earlier[0] if earlier else None)
+            if self._splitter.data.test:
+                record = with_central_keys(record, self._splitter.owners(images, record), images, self._cache)
             if start and changes:
                 changes = with_relabelled(changes, images, earlier[0], self._classes_of(start))
         if not self._splitter.independent:  # with privacy, no image may change how another one counts
             record = with_copy_sets(record, images)
-        if self._records:
-            self._keep(self._records, record, is_needed=bool(earlier or namesake or record.folds or record.seen))
+        if fixed:
+            record = fixed
+            log.info("this run has begun here before, so it keeps the images that it had", run=self._run)
+        elif self._records:
+            is_needed = bool(earlier or namesake or record.folds or record.seen or self._usable)
+            self._keep(self._records, record, is_needed=is_needed)
         has_units = not images.is_pinned and (
             images.groups or len(set(images.near_copies or images.copies)) < len(images)
         )
-        found = _with_leaks(changes, self._splitter.owners(images, record)) if has_units else changes
+        may_leave_out = has_units or record.central_test is not None
+        found = _with_leaks(changes, self._splitter.owners(images, record)) if may_leave_out else changes
         if self._records is None:
             return record, found
+        return None, self._told_at_site(images, record, changes, found)
+
+    def _told_at_site(
+        self, images: Images, record: SplitRecord, changes: SplitChanges | None, found: SplitChanges | None
+    ) -> SplitChanges | None:
+        """Log what only the site's owner may know, and return the rest. found: the changes with the leaks."""
         for warning in images.warnings:  # they name files and patients, so they stay at the site
             log.warning("the data may be misread", reason=warning)
         if promise := Promise.of(self._setting.experiment):
@@ -118,13 +136,15 @@ class RunData:
                 **counts,
             )
         if not (found and found.not_tested):
-            return None, changes
+            return changes
         log.info("the test leaves out images that the model has seen", run=self._run, images=found.not_tested)
-        return None, found.model_copy(update={"copied": 0, "grouped": 0, "shared": 0})  # these stay here
+        return found.model_copy(update={"copied": 0, "grouped": 0, "shared": 0})  # these stay here
 
     def owners(self) -> tuple[Owners, ImageTracker]:
         """The owners as they were when the run began, and what finds their images now."""
         has_folds = self._splitter.cross_validates
+        if self._usable and self._records and not self._records.read(self._run):
+            self.begin()  # no update may leave before the sides are on record
         if self._records and has_folds and self._setting.fingerprint:
             with store_errors("the record of the split"):
                 self._records.confirm(self._run)
@@ -140,7 +160,16 @@ class RunData:
         self._check_privacy(owners, images)
         if self._site and self._site.policy.level == "masks":
             owners = self._without_rare_images(owners, self._site.policy)
-        return with_recorded_copies(owners, record), ImageTracker(images, self._read)
+        keeps_damaged = not (self._site and self._site.policy.level == "noise")
+        return with_recorded_copies(owners, record), ImageTracker(images, self._read, keeps_damaged=keeps_damaged)
+
+    def _fixed_record(self) -> SplitRecord | None:
+        """The record of a private run from a site's first update on. A unit on two sides would pay twice."""
+        if not (self._usable and self._records and has_answered(self._records.private, self._run)):
+            return None
+        if (record := self._records.read(self._run)) is None:
+            raise Refused(f"this site has lost its record of the split of run {self._run}", hint=NEW_NAME)
+        return record
 
     def _without_rare_images(self, owners: Owners, policy: Policy) -> Owners:
         """Tells the site's owner what stays out when a run begins. Raises Refused if that leaves no class."""
@@ -165,7 +194,7 @@ class RunData:
 
     def list_again(self, check: Callable[[Images, Owners], None]) -> None:
         """List the pool's images at their new place. check: raises an error for other owners, and nothing is kept."""
-        images, record = with_contents(self._read()), self._setting.split
+        images, record = self._hashed(self._read()), self._setting.split
         if record:
             require_known(images, record, self._splitter.data)
         check(images, self._splitter.owners(images, record))
@@ -208,17 +237,21 @@ class RunData:
         return ()
 
     def _listed(self, *, refresh: bool) -> Images:
-        images = self._lists.get(self.key, lambda: with_contents(self._read()), refresh=refresh)
-        return with_contents(images)  # a stored list may lack them
+        images = self._lists.get(self.key, lambda: self._hashed(self._read()), refresh=refresh)
+        return self._hashed(images)  # a stored list may lack them
+
+    def _hashed(self, images: Images) -> Images:
+        return with_pictures(images, self._cache) if self._splitter.independent else with_contents(images)
 
     def _read(self) -> Images:
         # Any plugin may be named here: in the pool the experiment names it, at a site the site itself.
         experiment = self._setting.experiment
-        if self._site and self._usable:
-            data = as_read(self._site.data, experiment)
-            images = images_of_one_owner(self._site.model_copy(update={"data": data}), self._cache)
-        else:
-            images = read_images(as_read(self._splitter.data, experiment), self._cache)
+        with patients_apart(self._splitter.independent):
+            if self._site and self._usable:
+                data = as_read(self._site.data, experiment)
+                images = images_of_one_owner(self._site.model_copy(update={"data": data}), self._cache)
+            else:
+                images = read_images(as_read(self._splitter.data, experiment), self._cache)
         return ignoring_copies(images) if "split" in experiment.legacy else images
 
     def _key(self, run: str, seed: int) -> str:

@@ -17,8 +17,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from quorate.data.image_copies import with_copies
 from quorate.data.label_matrix import recorded_labels
-from quorate.data.splitting.owners import Owners, read_owners
+from quorate.data.splitting.owners import Owners, owners_of
 from quorate.infra.disk.file_locks import has_owner, wait_for_lock
 from quorate.infra.disk.file_status import is_file, matching
 from quorate.infra.disk.files import move_once, open_regular, read_whole, store_errors, write_whole
@@ -34,6 +35,7 @@ from quorate.schemas.validation_errors import suggestion
 from quorate.workers.execution.heartbeat import repeating
 from quorate.workers.governance.rare_images import without_rare_images
 from quorate.workers.governance.site_file import parse_site
+from quorate.workers.privacy.usable_images import site_images
 
 CLAIM_S, RENEW_S = 15.0, 5.0
 """How long a claim lasts after its last renewal, and how often a worker renews it."""
@@ -98,7 +100,7 @@ def _with_classes(path: Path, name: str, cache: Path) -> tuple[SiteData, tuple[s
     """As `check_site`, with the classes and the objective of the data."""
     site = read_site(path)
     try:
-        owners = read_owners(site.data, seed=0, cache=cache, site=name)
+        owners = owners_of(with_copies(site_images(site, cache), cache), site.data, seed=0, site=name)
         if site.policy.level == "masks":
             owners, _ = without_rare_images(owners, site.policy)
         return site, owners.classes, owners.objective

@@ -253,7 +253,8 @@ class Worker:
             if self._gate:
                 self._gate.admit(task, self._resources.read_setting(task.setting).experiment)
             with self._encoding_in_time(task):
-                output = self._describe(task) if task.kind == "describe" else self._execute(task)
+                work = partial(self._describe if task.kind == "describe" else self._execute, task)
+                output = self._resources.with_usable_images(work)
         except Exception as e:  # whatever a plugin or a library raises fails this task, not the worker
             if self.files and type(e) in (BlobError, StoreError, PluginCrashed):
                 raise

@@ -1,7 +1,8 @@
 """A site's record of the noised updates that it has sent. It bounds the spending whatever the orchestrator asks.
 
-An update is on disk before it leaves. A question that comes again gets the same update, which reveals nothing new. Any
-other question costs budget, and is refused if too little is left. The budget belongs to the name of a run.
+An update is on disk before it leaves. A question that comes again gets the same update, even if the images have
+changed, and so reveals nothing new. Any other question costs budget, and is refused if too little is left. The budget
+belongs to the name of a run.
 """
 
 import sqlite3
@@ -20,7 +21,8 @@ from quorate.workers.governance.approvals import experiment_hash
 from quorate.workers.governance.ledger import Ledger
 
 FILE = ".answers.sqlite"
-TABLE = "answers (run, client, question, contents, noise_multiplier, data, PRIMARY KEY (run, client, question))"
+COLUMNS = "run, client, question, noise_multiplier, data"
+TABLE = f"answers ({COLUMNS}, PRIMARY KEY (run, client, question))"
 OWN = "FROM answers WHERE run = ? AND client = ?"
 NEW_NAME = "use another run name; it has a new budget, and budgets add up"
 
@@ -32,12 +34,17 @@ def scope_of(setting: Setting) -> str:
     return digest(canonical([experiment_hash(experiment), floor, setting.classes, setting.left_out_labels]))
 
 
+def has_answered(private: Path, run: str) -> bool:
+    """Whether the site has made a noised update for a run of this name. Raises StoreError."""
+    with _transaction(private) as db:
+        return bool(db.execute("SELECT 1 FROM answers WHERE run = ?", (run,)).fetchone())
+
+
 @dataclass(frozen=True)
 class Answers:
     """The answers of a site's client in one run.
 
-    private: the site's private folder. contents: a hash of the client's training data, which stays there.
-    scope: what the answers depend on besides their questions, from `scope_of`.
+    private: the site's private folder. scope: what the answers depend on besides their questions, from `scope_of`.
     on_answer: is called whenever an answer is handed out.
     """
 
@@ -45,7 +52,6 @@ class Answers:
     run: str
     client: str
     budget: Privacy
-    contents: str
     scope: str
     on_answer: Callable[[], None] = lambda: None
 
@@ -53,40 +59,37 @@ class Answers:
         """The earlier answer to the question, or else a new one with this noise. Raises Refused, StoreError."""
         own = (self.run, self.client)
         question = self._key(question)
-        with self._transaction() as db:
-            if earlier := db.execute(f"SELECT contents, data {OWN} AND question = ?", (*own, question)).fetchone():
+        with _transaction(self.private) as db:
+            if earlier := db.execute(f"SELECT data {OWN} AND question = ?", (*own, question)).fetchone():
                 return self._repeated(*earlier)
             self._check_new(db, noise_multiplier)
             answer = make()
-            row = (*own, question, self.contents, noise_multiplier, pack(answer))
-            db.execute("INSERT INTO answers VALUES (?, ?, ?, ?, ?, ?)", row)
+            row = (*own, question, noise_multiplier, pack(answer))
+            db.execute(f"INSERT INTO answers ({COLUMNS}) VALUES (?, ?, ?, ?, ?)", row)
         self.on_answer()
         return answer
 
     def earlier(self, question: str) -> Tensors | None:
         """The answer to the question, if it has one. Raises Refused, StoreError."""
-        with self._transaction() as db:
-            query = f"SELECT contents, data {OWN} AND question = ?"
+        with _transaction(self.private) as db:
+            query = f"SELECT data {OWN} AND question = ?"
             found = db.execute(query, (self.run, self.client, self._key(question))).fetchone()
         return self._repeated(*found) if found else None
 
     def check_new(self, noise_multiplier: float) -> None:
         """Raise Refused if there may be no new answer with this noise. Raises StoreError."""
-        with self._transaction() as db:
+        with _transaction(self.private) as db:
             self._check_new(db, noise_multiplier)
 
-    def has_same_data(self) -> bool:
-        """Whether there are answers, and all are of today's training data. If not, a test image may be in one."""
-        with self._transaction() as db:
-            found = db.execute(f"SELECT DISTINCT contents {OWN}", (self.run, self.client)).fetchall()
-        return found == [(self.contents,)]
+    def has_any(self) -> bool:
+        """Whether this client has answered at all. Raises StoreError."""
+        with _transaction(self.private) as db:
+            return bool(db.execute(f"SELECT 1 {OWN}", (self.run, self.client)).fetchone())
 
     def _key(self, question: str) -> str:
         return digest(canonical([self.scope, question]))
 
-    def _repeated(self, contents: str, data: bytes) -> Tensors:
-        if contents != self.contents:
-            raise Refused(f"this site has answered this task of run {self.run} with other data", hint=NEW_NAME)
+    def _repeated(self, data: bytes) -> Tensors:
         self.on_answer()
         return unpack(data)
 
@@ -94,8 +97,6 @@ class Answers:
         own = (self.run, self.client)
         if not db.execute("SELECT 1 FROM answers WHERE run = ?", (self.run,)).fetchone():
             self._check_new_run()
-        if db.execute(f"SELECT 1 {OWN} AND contents != ?", (*own, self.contents)).fetchone():
-            self._check_no_counts()
         self._check([noise_multiplier, *(z for (z,) in db.execute(f"SELECT noise_multiplier {OWN}", own))])
 
     def _check_new_run(self) -> None:
@@ -103,11 +104,6 @@ class Answers:
         runs = Ledger(self.private).spending().runs
         if any(run == self.run and own.has_sent for (run, _), own in runs.items()):
             raise Refused(f"this site has no record of what is left of the budget of run {self.run}", hint=NEW_NAME)
-
-    def _check_no_counts(self) -> None:
-        """Other training data may hold an image or a group that has paid for noisy counts already."""
-        if any(run == self.run and own.scores for (run, _), own in Ledger(self.private).spending().runs.items()):
-            raise Refused(f"this site's data have changed since it sent the scores of run {self.run}", hint=NEW_NAME)
 
     def _check(self, multipliers: list[float]) -> None:
         least = least_noise(self.budget.epsilon, self.budget.delta)
@@ -117,15 +113,16 @@ class Answers:
                 hint=NEW_NAME,
             )
 
-    @contextmanager
-    def _transaction(self) -> Iterator[sqlite3.Connection]:
-        try:
-            self.private.mkdir(parents=True, exist_ok=True, mode=0o700)
-            (self.private / FILE).touch(mode=0o600)
-            with closing(sqlite3.connect(self.private / FILE, timeout=30)) as db, db:
-                db.execute("PRAGMA synchronous = EXTRA")  # a power cut must not undo what was spent
-                db.execute("BEGIN IMMEDIATE")
-                db.execute(f"CREATE TABLE IF NOT EXISTS {TABLE}")
-                yield db
-        except (OSError, sqlite3.Error) as e:
-            raise StoreError(f"cannot record the spent privacy budget: {getattr(e, 'strerror', e)}") from None
+
+@contextmanager
+def _transaction(private: Path) -> Iterator[sqlite3.Connection]:
+    try:
+        private.mkdir(parents=True, exist_ok=True, mode=0o700)
+        (private / FILE).touch(mode=0o600)
+        with closing(sqlite3.connect(private / FILE, timeout=30)) as db, db:
+            db.execute("PRAGMA synchronous = EXTRA")  # a power cut must not undo what was spent
+            db.execute("BEGIN IMMEDIATE")
+            db.execute(f"CREATE TABLE IF NOT EXISTS {TABLE}")
+            yield db
+    except (OSError, sqlite3.Error) as e:
+        raise StoreError(f"cannot record the spent privacy budget: {getattr(e, 'strerror', e)}") from None

@@ -1,6 +1,6 @@
 """Binds the name of a private run to all that chooses a site's images, from its first noisy number on.
 
-`Answers` refuses other images too. But it does so only if the site has an image that differs, and so gives it away.
+It compares settings, and never images, so a refusal gives no image away.
 """
 
 import json

@@ -4,6 +4,7 @@ An error would tell the run of a single image. So the site leaves out what it ca
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Self
@@ -11,40 +12,75 @@ from typing import Self
 import numpy as np
 import structlog
 
-from quorate.data.image_contents import with_contents
-from quorate.data.images import Images, Mask
-from quorate.data.splitting.owners import Owner, read_images
-from quorate.data.thumbnails import Thumbnails
+from quorate.data.findings import examples
+from quorate.data.images import Images, Mask, why_unreadable
+from quorate.data.pictures import with_pictures
+from quorate.data.reading.data_params import recipe_of
+from quorate.data.reading.group_ids import patients_apart
+from quorate.data.reading.strays import stray_patterns
+from quorate.data.splitting.owners import Owner, held_out_domains, read_images, with_split_or_domains
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data, Setting, SiteData
 from quorate.schemas.names import unknown_names
+from quorate.schemas.skipped_errors import raise_or_skip, skipping_errors
 
 AS_ONE_OWNER = "with noise this site takes part as one owner, so that each patient or image is protected once"
+
+MOST_NAMED = 100
+"""Reasons for leaving something out that the owner gets to read."""
 
 log = structlog.get_logger()
 
 
 def images_of_one_owner(site: SiteData, cache: Path) -> Images:
     """Return the site's images, whatever owners its data name. Raises DataError."""
-    images = _readable(site.data, cache) if site.policy.level == "noise" else read_images(site.data, cache)
+    images = site_images(site, cache)
     if site.data.partition or len(set(images.clients)) > 1:
         log.warning(AS_ONE_OWNER)
     return replace(images, clients=())
 
 
-def _readable(data: Data, cache: Path) -> Images:
-    """The images whose files can be decoded. The cache of thumbnails remembers that, and `skip` would not."""
-    try:
-        images = read_images(data, cache)
-    except DataError:
-        if data.name not in ("folder", "csv", "huggingface"):
-            raise
-        images = read_images(data.model_copy(update={"params": data.params | {"on_unreadable": "skip"}}), cache)
-    images = with_contents(images)
-    decoded = Thumbnails(cache).sketches(dict(zip(images.contents, images.paths, strict=True)))
-    is_readable = np.array([content in decoded for content in images.contents])
+def site_images(site: SiteData, cache: Path) -> Images:
+    """Return the images that a site has now. At the level `noise`, `unusable` says what it has left out.
+
+    Raises DataError, at that level only if no reading leaves an image.
+    """
+    if site.policy.level != "noise":
+        return read_images(site.data, cache)
+    with patients_apart(), skipping_errors() as errors:
+        images = with_pictures(_without_strays(site.data, cache), cache)
+    reasons = list(dict.fromkeys(map(str, errors)))[:MOST_NAMED]
+    reasons += (str(own) for own in images.findings if own.level == "left out")
+    images = replace(images, unusable=tuple(reasons))
+    is_readable = np.array(images.pictures) != ""
+    if not is_readable.any():
+        raise DataError(f"none of the {len(images):,} images can be read: {why_unreadable(images.paths[0])}")
     damaged = (images.paths[i] for i in np.flatnonzero(~is_readable).tolist())
     return replace(images.keeping(np.flatnonzero(is_readable)), skipped=(*images.skipped, *damaged))
+
+
+def _without_strays(data: Data, cache: Path) -> Images:
+    """The images of the first reading that succeeds. Class folders are read again without files at odd levels."""
+    try:
+        return _read(data, cache)
+    except DataError as e:
+        recipe = recipe_of(data, opens_tables=False)
+        if not (recipe and recipe.root and recipe.has_usual_folders):
+            raise
+        for strays in stray_patterns(recipe.root, recipe.exclude):
+            params = data.params | {"exclude": [*recipe.exclude, *strays]}
+            with suppress(DataError):
+                images = _read(data.model_copy(update={"params": params}), cache)
+                raise_or_skip(DataError(f"what does not fit the class folders: {examples(strays)}"))
+                return images
+        raise e from None
+
+
+def _read(data: Data, cache: Path) -> Images:
+    """Raises DataError also for a folder such as `test` that may be a domain or a part of the split."""
+    images = read_images(data, cache)
+    with_split_or_domains(images, held_out_domains(data.hold_out, images))
+    return images
 
 
 @dataclass(frozen=True)
@@ -79,6 +115,8 @@ class Usable:
 
     def note(self, images: Images) -> None:
         """Tell the site's owner what is left out."""
+        for reason in images.unusable:
+            log.warning("passed over what this site cannot use", reason=reason)
         if count := int(self._has_other_class(images).sum()):
             others = sorted(self._other_classes(images))
             log.warning("left out images of classes that site.yaml or the run lacks", count=count, classes=others[:100])

@@ -68,7 +68,7 @@ class Evaluator:
             try:
                 results[slot.client], evaluated[slot.client] = self._evaluate(slot)
             except DataError as e:  # one owner's unreadable image must not hide the results of the others
-                if failure_code(e) != "client":  # caused by this machine, not by the image
+                if failure_code(e) != "client" or self.inputs.resources.adds_noise:  # the worker deals with these
                     raise
                 results[slot.client] = self._unreadable(slot, e)
         try:

@@ -10,6 +10,7 @@ caption_files  reads the captions in a text file beside each image
 cells          the rules for ids, labels and missing values
 label_columns  reads a column of 0 and 1 for each label; `label_cells` and `unknown_labels` say what a cell means
 selection_column  reads the column that says which images a model chose for labelling
+strays         finds the files that lie at another level than the class folders
 rows           applies a recipe: each image's labels, owner, group and split, or why it is left out
 loader         checks the files of these rows, and builds the `Images`
 old_keys       translates `columns` and tables in `groups`, so that older experiments keep their splits

@@ -19,6 +19,7 @@ from quorate.data.reading.unsure import Unsure
 from quorate.data.selection import SELECTION_COLUMN
 from quorate.infra.terminal.formatting import counted
 from quorate.schemas.names import reading
+from quorate.schemas.skipped_errors import raise_or_skip
 
 LIKE_NO_LABEL = re.compile(
     rf"{UNLABELLED.pattern}|[\W_]*(un|not?[ _-]?)(known|sure|clear|set|assigned|categori[sz]ed|class|available)[\W_]*"
@@ -68,8 +69,8 @@ def dropped(doubts: Sequence[Doubt], keep: Collection[str], drop: Collection[str
     if unsettled := [doubt for doubt in doubts if reading(doubt.name) not in kept | unwanted]:
         names = tuple(dict.fromkeys(doubt.name for doubt in unsettled))
         readings = [({"drop": names}, "leave these out"), ({"keep": names}, "take their labels as they are")]
-        raise Unsure("; ".join(doubt.text for doubt in unsettled), readings)
-    return [doubt for doubt in doubts if reading(doubt.name) in unwanted]
+        raise_or_skip(Unsure("; ".join(doubt.text for doubt in unsettled), readings))
+    return [doubt for doubt in doubts if reading(doubt.name) in unwanted or doubt in unsettled]
 
 
 def is_like_no_label(name: str) -> bool:

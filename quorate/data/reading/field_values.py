@@ -42,6 +42,7 @@ from quorate.data.reading.tables import (
     table_files,
 )
 from quorate.schemas.errors import DataError
+from quorate.schemas.skipped_errors import raise_or_skip
 
 T = TypeVar("T")
 
@@ -124,7 +125,7 @@ class FieldValues:
             fitting = {value for value in known if fits_pattern(value, pattern)}
             if not fitting:
                 hint = f"it has {', '.join(sorted(known)[:6])}"
-                raise DataError(f"{selection.field} has no value {pattern!r}", hint=hint)
+                raise_or_skip(DataError(f"{selection.field} has no value {pattern!r}", hint=hint))
             chosen |= fitting
         return [[value for value in own if value in chosen] for own in values]
 

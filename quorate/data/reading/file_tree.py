@@ -15,6 +15,7 @@ from quorate.pixels import folder_walk
 from quorate.pixels.decoding import counts_as_image
 from quorate.pixels.folder_walk import MAX_DEPTH, SIDE_FILES, FolderError
 from quorate.schemas.errors import DataError
+from quorate.schemas.skipped_errors import raise_or_skip
 
 MOST_SUFFIXES = 4
 """Kinds of files that a note names."""
@@ -82,9 +83,10 @@ def _walk(root: Path, exclude: Sequence[str]) -> FileTree:
             case "excluded":
                 tree.excluded.append(entry.path)
             case "unreadable":
-                raise DataError(entry.why)
+                raise_or_skip(DataError(entry.why))
             case "too deep":
-                raise DataError(f"{root} has more than {MAX_DEPTH} levels of folders", hint="exclude the deep ones")
+                message = f"{root} has more than {MAX_DEPTH} levels of folders"
+                raise_or_skip(DataError(message, hint="exclude the deep ones"))
     return tree
 
 

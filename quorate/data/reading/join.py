@@ -35,6 +35,7 @@ from quorate.data.reading.tables import (
 )
 from quorate.data.reading.unsure import Unsure
 from quorate.schemas.errors import DataError
+from quorate.schemas.skipped_errors import is_skipping, raise_or_skip
 
 Kind = Literal["side", "list", "main"]
 """What a table is for.
@@ -134,7 +135,7 @@ class JoinedTable:
             others = f"; {len(rows):,} rows are like this" if rows[1:] else ""
             message = f"{row.at}no image has the path {self._key_of_row(row)!r}, but {found}{others}"
             readings = [({"match": "name"}, "take such images"), ({"match": "path"}, "count these as missing")]
-            raise Unsure(message, readings)
+            raise_or_skip(Unsure(message, readings))
 
     def _image_of_each_row(self) -> dict[tuple[TableFile, int], str]:
         """By its table and its number. An ambiguous row gets the first of its images."""
@@ -169,7 +170,11 @@ class JoinedTable:
         if self._kind == "side" and rows and not file.text.ended:
             names = [row.cells[-1] for row in rows]
             if plain(file.header[-1]) not in self._key_names and names[-1][-1:].isalpha():
-                check_last_name(rows[-1], names, fewest=2)
+                try:
+                    check_last_name(rows[-1], names, fewest=2)
+                except DataError as e:
+                    raise_or_skip(e)
+                    self.errors.append((rows[-1], e))
         found = defaultdict[str, list[TableRow]](list)
         followed = self._followed(file, rows)
         for place, row in enumerate(rows):
@@ -178,7 +183,8 @@ class JoinedTable:
                 self._check(row, key)
             except DataError as e:
                 self.errors.append((row, e))
-                continue
+                if self._kind == "main" or not is_skipping():  # otherwise its images must learn of the error
+                    continue
             if present := followed.get(row.number, key):
                 found[present].append(row)
             elif key:

@@ -5,7 +5,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.data.findings import Finding, examples, note
+import numpy as np
+
+from quorate.data.findings import Finding, examples, left_out, note
 from quorate.data.images import (
     Images,
     ListedImage,
@@ -26,6 +28,7 @@ from quorate.data.reading.image_texts import build_with_texts
 from quorate.data.reading.join import JoinedTable
 from quorate.data.reading.label_log import check_logs
 from quorate.data.reading.layouts import with_split
+from quorate.data.reading.neighbours import NeighbourRule
 from quorate.data.reading.patients import with_patients
 from quorate.data.reading.recipe import OBJECTIVES, Recipe
 from quorate.data.reading.rows import ImageRows
@@ -37,6 +40,7 @@ from quorate.data.train_test_split import PARTS, complete_split
 from quorate.infra.formats.json_tables import ALL_CHOICES
 from quorate.schemas.advice import Flag, Wording
 from quorate.schemas.names import reading
+from quorate.schemas.skipped_errors import is_skipping, skippable
 
 
 @without_garbage_collection()
@@ -45,7 +49,8 @@ def load_images(recipe: Recipe) -> Images:
     rows = ImageRows(recipe)
     recipe = rows.recipe
     if not recipe.lenient:
-        check_logs(rows)
+        with skippable():
+            check_logs(rows)
     listed = _listed(rows)
     images = replace(_checked(listed, rows), ignored=rows.found.ignored, splits=rows.found.splits)
     ids = images.groups
@@ -53,7 +58,7 @@ def load_images(recipe: Recipe) -> Images:
     images = _with_group_spellings(with_patients(with_groups(images, recipe.groups, folder)), rows)
     if ids and len(recipe.roles.get("group", ())) < 2:
         images = images.with_findings(*check_ids(ids, images.groups, _fix_for_ids(recipe)))
-    images = _with_selection(images, rows)
+    images = _with_selection(_without_lost_groups(images, recipe), rows)
     if rows.main:
         images = images.with_findings(*_unused_parts(rows, rows.main))
     return _with_whole_split(images.with_findings(*_ungrouped(images, recipe, rows.main)), rows)
@@ -86,7 +91,8 @@ def _checked(listed: list[ListedImage], rows: ImageRows) -> Images:
         listed.sort(key=listing_order if os.name == "posix" else lambda image: image[:3])  # Windows ignores case
         refuse_split_as_classes(listed)
     if recipe.expect:
-        refuse_unexpected(source, listed, recipe.expect)
+        with skippable():
+            refuse_unexpected(source, listed, recipe.expect)
     listed, extras = without_extras(listed)
     if recipe.target == "class":
         readable, skipped = check_files(listed, source, recipe.on_unreadable)
@@ -104,6 +110,14 @@ def _with_unknown_labels(images: Images, rows: ImageRows) -> Images:
     by_path = {rows.fields.index.root / row.path: row.unknown for row in rows.used.values() if row.unknown}
     unknown = tuple(by_path.get(path, ()) for path in images.paths) if by_path else ()
     return replace(images, unknown=unknown if any(unknown) else (), recorded=rows.label_columns.recorded)
+
+
+def _without_lost_groups(images: Images, recipe: Recipe) -> Images:
+    """Where errors are skipped, an image that a table in `groups` lacks may have had a row that is damaged."""
+    if not is_skipping() or all(isinstance(rule, str | NeighbourRule) for rule in recipe.groups):
+        return images
+    lost = [str(path) for path, group in zip(images.paths, images.groups, strict=True) if not group]
+    return images.keeping(np.flatnonzero(images.groups)).with_findings(*left_out(lost, "a damaged or missing row"))
 
 
 def _with_selection(images: Images, rows: ImageRows) -> Images:

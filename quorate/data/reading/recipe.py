@@ -32,6 +32,7 @@ from quorate.data.train_test_split import PARTS
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import matching_name
 from quorate.schemas.objective import Objective
+from quorate.schemas.skipped_errors import raise_or_skip
 from quorate.schemas.validation_errors import suggestion
 
 Role = Literal["class", "labels", "caption", "owner", "domain", "group", "split", "train", "val", "test", "skip"]
@@ -160,7 +161,8 @@ class Recipe:
                 names[label] = name
             elif not matching_name(name, labels):  # the data may have the new name already
                 problem = f"{key!r} is not a label" if self.file else f"there is no class folder {key!r}"
-                raise DataError(f"{self.file or self.root}: classes: {problem}", hint=suggestion(key, sorted(labels)))
+                hint = suggestion(key, sorted(labels))
+                raise_or_skip(DataError(f"{self.file or self.root}: classes: {problem}", hint=hint))
         return names
 
     def check_unknown_labels(self) -> None:

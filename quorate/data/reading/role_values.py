@@ -17,6 +17,7 @@ from quorate.data.reading.sheet_findings import lost_merges
 from quorate.data.reading.tables import ANNOTATOR, RowErrors, TableFile, TableRow, plain
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
+from quorate.schemas.skipped_errors import raise_or_skip
 
 Values = Sequence[str] | None
 """What a field says about one image; None if it says nothing."""
@@ -116,7 +117,9 @@ class RoleValues:
         try:
             return parse(names[0]) if len(names) == 1 else sorted({value for name in names for value in parse(name)})
         except DataError as e:
-            raise DataError(f"{self._fields.index.root / path}: {e.message}", hint=e.hint) from None
+            error = DataError(f"{self._fields.index.root / path}: {e.message}", hint=e.hint)
+        raise_or_skip(error)
+        return ()
 
 
 class _Merged(NamedTuple):

@@ -10,10 +10,10 @@ from itertools import chain, compress
 from quorate.data.findings import Finding, examples, left_out
 from quorate.data.images import NO_DOMAIN, Part
 from quorate.data.reading import doubts
-from quorate.data.reading.cells import NO_LABEL, SEPARATORS, TEST_OF_ALL, whole_numbers
+from quorate.data.reading.cells import MISSING, NO_LABEL, SEPARATORS, TEST_OF_ALL, whole_numbers
 from quorate.data.reading.field_values import find_images
-from quorate.data.reading.fields import MAIN, Column, Placeholder, Source
-from quorate.data.reading.group_ids import group_ids
+from quorate.data.reading.fields import MAIN, Column, Placeholder, Source, columns_in
+from quorate.data.reading.group_ids import group_ids, of_several_patients
 from quorate.data.reading.image_index import ImageIndex
 from quorate.data.reading.join import JoinedTable
 from quorate.data.reading.label_columns import LabelColumns, has_label_columns
@@ -25,6 +25,7 @@ from quorate.data.reading.tables import Join, TableFile, check_column, check_las
 from quorate.data.train_test_split import PARTS
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import matching_name, reading
+from quorate.schemas.skipped_errors import is_skipping, raise_or_skip, skippable
 
 COVERED = 0.9
 """A role that a smaller share of the labelled images has may not be meant."""
@@ -87,6 +88,7 @@ class ImageRows:
         self._read_split()
         self._read_groups()
         raise_row_errors(self._values.errors)
+        self._leave_out_damaged()
         self.findings += self._table_findings()
         self.findings += self.label_columns.findings(self.used) if self.label_columns else ()
 
@@ -132,7 +134,8 @@ class ImageRows:
         for path, (first, *others) in lists.rows.items():
             self.used[path].split = part = parts[first.table.name]
             if other := next((row for row in others if parts[row.table.name] != part), None):
-                raise DataError(f"{other.at}{path} is also in the list for {part}", hint="keep it in one list")
+                raise_or_skip(DataError(f"{other.at}{path} is also in the list for {part}", hint="keep it in one list"))
+                self.used[path].split = None
         for row in self.all:
             row.split = row.split or ("train" if row.selection else None)
         self._leave_out([row for row in self.all if not row.split], "in no split list")
@@ -275,8 +278,38 @@ class ImageRows:
             for row, names in found:
                 row.group = names[0] or row.group
         if fields := self.recipe.roles.get("group"):
+            shared = of_several_patients(fields, self.fields)
+            self._leave_out([row for row in self.used.values() if row.path in shared], "rows with different patients")
+            self._require_images("each image has rows with different patients")
             for row, group in zip(self.all, group_ids(fields, self.fields, self.used), strict=False):
                 row.group = group or row.group
+
+    def _leave_out_damaged(self) -> None:
+        """Where errors are skipped, leave out the images that have a wrong row, or whose patient's row is lost.
+
+        Without its patient, an image would be a unit of privacy beside that patient's other images.
+        """
+        if not is_skipping():
+            return
+        tables = self.fields.tables.values()
+        errors = chain(self._values.errors, *(table.errors for table in tables))
+        wrong = {(row.table, row.number) for row, _ in errors}
+        columns = columns_in(*self.recipe.roles.get("group", ()), *self.recipe.old_groups)
+
+        def is_damaged(image: ImageRow) -> bool:
+            rows = (row for table in tables for row in table.rows.get(image.path, ()))
+            lacks_patient = not image.group and any(self._has_lost_cell(image.path, column) for column in columns)
+            return lacks_patient or any((row.table, row.number) in wrong for row in rows)
+
+        self._leave_out(list(filter(is_damaged, self.used.values())), "a damaged or missing row")
+        self._require_images("no image has a row that can be used")
+
+    def _has_lost_cell(self, path: str, column: Column) -> bool:
+        """Whether an image has no row with that cell, or an error in it. An empty cell says that it has none."""
+        name = plain(column.title)
+        rows = self.fields.table(column.table).rows.get(path, ())
+        cells = [row.cell(name) for row in rows if row.table.columns.get(name, 0) < len(row.cells)]
+        return not cells or any(cell in MISSING - NO_LABEL for cell in cells)
 
     def _fields_of(self, role: str) -> Sequence[Source]:
         return self.recipe.roles.get(role) or [Placeholder(role)]
@@ -369,4 +402,5 @@ def _check_end(files: Sequence[TableFile], title: str, *, has_lists: bool) -> No
         cells = [row.cell(name) for row in rows]
         names = [own.strip() for cell in cells for own in re.split(f"[{SEPARATORS}]", cell)] if has_lists else cells
         if names[-1] not in NO_LABEL:
-            check_last_name(rows[-1], names)
+            with skippable():
+                check_last_name(rows[-1], names)

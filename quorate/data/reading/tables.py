@@ -33,6 +33,7 @@ from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.base import Frozen
 from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
+from quorate.schemas.skipped_errors import raise_or_skip
 from quorate.schemas.validation_errors import shorten, suggestion
 
 GROUP_NAME = re.compile(
@@ -164,7 +165,7 @@ def raise_row_errors(errors: RowErrors) -> None:
     collector = ErrorCollector()
     for row, error in sorted(errors, key=lambda pair: (pair[0].table.text.file, pair[0].number)):
         with collector.collecting():
-            raise DataError(f"{row.at}{error.message}", hint=error.hint)
+            raise_or_skip(DataError(f"{row.at}{error.message}", hint=error.hint))
     collector.raise_errors()
 
 

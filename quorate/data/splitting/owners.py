@@ -215,10 +215,10 @@ def owners_of(
     Depends only on the images and the seed. independent: see `with_independent_parts`.
     secret: takes the place of the seed there. test_share: as in `evaluate`. Raises DataError, PluginError.
     """
-    hold_out = _held_out_domains(data.hold_out, images)
+    hold_out = held_out_domains(data.hold_out, images)
     if data.test and CENTRAL_TEST in images.domains:
         hold_out = list(dict.fromkeys([*hold_out, CENTRAL_TEST]))
-    images = _with_split_or_domains(images, hold_out)
+    images = with_split_or_domains(images, hold_out)
     has_given_split = bool(images.parts)
     if independent:
         images = with_independent_parts(with_contents(images), secret or seed, test_share)
@@ -247,7 +247,7 @@ def owners_of(
     drawn = set() if independent else drawn_files(images, units_of)
     owners = set_aside(owners, drawn)
     if deals_units:
-        owners = _with_whole_units(owners, images, mine | held, seed, test_share)
+        owners = _with_whole_units(owners, images, mine if independent else mine | held, seed, test_share)
     return with_drawn_tests(owners, drawn)
 
 
@@ -262,20 +262,20 @@ def _with_whole_units(
 ) -> Owners:
     """The owners with groups and copies in one part. Held-out images of units that clients learn from are not tested.
 
-    owned: the images of each owner.
+    owned: the images of each owner. A held-out owner that it lacks stays as it is.
     """
     before = {name: (owned[name], owner.parts.whole) for name, owner in owners.clients.items()}
     parts = kept_together(images, before, np.random.default_rng(derive(seed, "units")), test_share)
     units = units_of(images)
     learned = {units[i] for name, own in parts.items() for i in owned[name][np.concatenate([own.train, own.val])]}
-    held_out = {}
-    for name, owner in owners.held_out.items():
-        held_out[name] = owner.testing(np.flatnonzero([units[i] not in learned for i in owned[name]]))
+    held_out = dict(owners.held_out)
+    for name in held_out.keys() & owned.keys():
+        held_out[name] = held_out[name].testing(np.flatnonzero([units[i] not in learned for i in owned[name]]))
     clients = {name: replace(owner, parts=parts[name]) for name, owner in owners.clients.items()}
     return replace(owners, clients=clients, held_out=held_out)
 
 
-def _with_split_or_domains(images: Images, hold_out: Collection[str]) -> Images:
+def with_split_or_domains(images: Images, hold_out: Collection[str]) -> Images:
     """Take folders named like train and test as the split, or as domains if one of them is held out.
 
     Raises DataError for such a folder beside other domains, because it could be either.
@@ -330,7 +330,7 @@ def _in_order_of_names(parts: Parts, images: Images) -> Parts:
     return Parts(*(np.sort(order[part]) for part in (parts.train, parts.val, parts.test)))
 
 
-def _held_out_domains(hold_out: tuple[str, ...], images: Images) -> list[str]:
+def held_out_domains(hold_out: tuple[str, ...], images: Images) -> list[str]:
     """The held-out domains in the spelling of the data: `sketch` finds a folder `Sketch`. Raises DataError."""
     known = sorted(set(images.domains))
     matches = []

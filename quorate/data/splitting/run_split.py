@@ -15,11 +15,13 @@ from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import with_copies
 from quorate.data.images import Images
 from quorate.data.near_copy_sets import with_near_copies
+from quorate.data.pictures import with_pictures
 from quorate.data.reading.part_names import part_named
 from quorate.data.selection import TEST
 from quorate.data.splitting.drawn_tests import drawn_files, with_drawn_tests
 from quorate.data.splitting.fold_records import drawn_folds, with_folds, with_more_training
 from quorate.data.splitting.owners import Owner, Owners, owners_of
+from quorate.data.splitting.private_records import on_recorded_sides, private_record, with_recorded_pictures
 from quorate.data.splitting.private_units import private_units, without_learned_tests
 from quorate.data.splitting.seen_images import seen_keys, without_seen
 from quorate.data.splitting.shared_tests import with_tests_once
@@ -27,7 +29,6 @@ from quorate.data.splitting.split_records import (
     as_recorded,
     first_record,
     key_set,
-    next_private_record,
     next_record,
     recorded_images,
 )
@@ -93,11 +94,11 @@ class Splitter:
 
         Near copies cannot move in a given split, or in a table of `quorate label`. There they only share a fold, or
         leave the test, so a false one costs no training image. It still biases the test, so they must be of one domain
-        and client. With privacy they do not count, because whether two are near copies depends on all the others.
+        and client. With privacy only equal pictures count, because likeness depends on all the other images.
         """
         images = with_copies(images, cache)
         if self.independent:
-            return images
+            return with_pictures(images, cache)
         sides = _sides_in(earlier) if earlier else {}
         if not (self._is_fixed(images) or TEST in images.selection or not images.may_test.all()):
             return with_near_copies(images, cache, sides)
@@ -114,13 +115,12 @@ class Splitter:
         """
         images, before = with_contents(images), [*earlier, *filter(None, [namesake])]
         owners = self.owners(images, None)
-        if before and self.independent:
-            return next_private_record(images, owners, before, by_patient=self.by_patient)
+        if self.independent:
+            record, found = private_record(images, owners, before, by_patient=self.by_patient)
+            return record, found if before else None
         record, changes = next_record(images, owners, before) if before else (first_record(images, owners), None)
         if self.cross_validates:
             record = self._folded(record, images, owners, earlier, namesake)
-        if self.independent:
-            return record, changes
         return record.model_copy(update={"seen": seen_keys(images, owners, record)}), changes
 
     def _folded(
@@ -164,13 +164,12 @@ class Splitter:
         images = recorded_images(with_contents(images), record)
         if images.groups and not record.keeps_groups:  # it was made without the groups of DICOM files
             images = replace(images, is_pinned=True, groups=images.groups if any(images.groups) else ())
-        drawn = self._drawn(images)
-        recorded = as_recorded(drawn, record)
         if self.independent:
-            clients = {name: _tested_as_in(own, recorded.clients[name]) for name, own in drawn.clients.items()}
-            recorded = replace(recorded, clients=clients)
-        elif record.folds:
-            recorded = with_folds(recorded, record)
+            drawn = self._drawn(with_recorded_pictures(images, record, by_patient=self.by_patient))
+            recorded = on_recorded_sides(drawn, record, by_patient=self.by_patient)
+        else:
+            recorded = as_recorded(self._drawn(images), record)
+            recorded = with_folds(recorded, record) if record.folds else recorded
         return with_tests_once(without_seen(recorded, record), independent=self.independent)
 
     def first_owners(self, images: Images) -> Owners:
@@ -190,11 +189,12 @@ class Splitter:
             return owners
         owners = with_drawn_tests(owners, drawn_files(images, partial(private_units, by_patient=self.by_patient)))
         clients = {name: self._private(self.usable(owner)) for name, owner in owners.clients.items()}
-        held_out = {name: self.usable(owner) for name, owner in owners.held_out.items()}
+        unlearned = partial(without_learned_tests, learners=clients.values(), by_patient=self.by_patient)
+        held_out = {name: unlearned(self.usable(owner)) for name, owner in owners.held_out.items()}
         return replace(owners, clients=clients, held_out=held_out)
 
     def _private(self, owner: Owner) -> Owner:
-        owner = without_learned_tests(owner, by_patient=self.by_patient)
+        owner = without_learned_tests(owner, [owner], by_patient=self.by_patient)
         return replace(owner, parts=owner.parts.without_val()) if self.uses_all_labels else owner
 
 
@@ -211,11 +211,6 @@ def _sides_in(record: SplitRecord) -> dict[str, str | int]:
     sides |= {key: fold for fold, keys in enumerate(record.folds) for key in key_set(keys)}
     seen = key_set("".join(record.seen.values()))
     return {key: side for key, side in sides.items() if key not in seen}
-
-
-def _tested_as_in(owner: Owner, recorded: Owner) -> Owner:
-    """The owner without the test images that an earlier model has learned from."""
-    return replace(owner, parts=replace(owner.parts, test=np.intersect1d(owner.parts.test, recorded.parts.test)))
 
 
 @dataclass(frozen=True)

@@ -42,7 +42,7 @@ class _Image:
     group: the content if it has none. copy: shared with its copies. is_given: the data decide the use, not chance.
     is_untested: it is held out, but a client learns from its unit. stratum: what is split 60/20/20.
     aliases: the keys that its group may have in earlier records. may_test: as in `Images`.
-    near_copy: shared with its `near_copies`, if the images have any.
+    near_copy: shared with its `near_copies`, if the images have any. picture: as in `Images`.
     """
 
     content: str
@@ -57,6 +57,7 @@ class _Image:
     aliases: tuple[str, ...] = ()
     may_test: bool = True
     near_copy: str = ""
+    picture: str = ""
 
 
 class _Uses:
@@ -71,6 +72,9 @@ class _Uses:
     def of(self, key: str) -> list[Use]:
         return [use for use in USES if key in self.keys[use]]
 
+    def has_learned(self, keys: Iterable[str]) -> bool:
+        return any(use in LEARNED_FROM for key in keys for use in self.of(key))
+
     def of_image(self, image: _Image) -> list[Use]:
         return self.of(image.content) or self.of(image.name)
 
@@ -78,7 +82,7 @@ class _Uses:
         """A record with the uses of these images. It also keeps the images that are gone, because they may return."""
         now: dict[Use, set[str]] = {use: set() for use in USES}
         for image in images:
-            now[image.use].update((image.content, image.name, image.group))
+            now[image.use].update(filter(None, (image.content, image.name, image.group, image.picture)))
         present = set[str]().union(*now.values())
         keys = {use: "".join(sorted(now[use] | (self.keys[use] - present))) for use in USES}
         return SplitRecord(keys=keys, is_complete=is_complete, keeps_groups=keeps_groups)
@@ -124,26 +128,6 @@ def next_record(images: Images, owners: Owners, earlier: Sequence[SplitRecord]) 
     )
     record = known.updated(final, is_complete=changes.is_complete, keeps_groups=_keeps_groups(images))
     return record.model_copy(update={"had_folds": had_folds}), changes
-
-
-def next_private_record(
-    images: Images, owners: Owners, earlier: Sequence[SplitRecord], *, by_patient: bool
-) -> tuple[SplitRecord, SplitChanges]:
-    """As `next_record`, but no image affects another. Each keeps its drawn part, or else leaves the test."""
-    known, listed = _Uses(*earlier), _all_images(images, owners)
-
-    def use_of(image: _Image) -> Use:
-        keys = (image.content, *(image.aliases if by_patient else ()))
-        is_learned = image.is_untested or any(use in LEARNED_FROM for key in keys for use in known.of(key))
-        return "val" if is_learned and image.use not in LEARNED_FROM else image.use
-
-    final = [replace(image, use=use_of(image)) for image in listed]
-    changes = SplitChanges(
-        new=sum(not known.of(image.content) for image in listed),
-        not_tested=sum(before.use != now.use for before, now in zip(listed, final, strict=True)),
-        is_complete=all(record.is_complete for record in earlier),
-    )
-    return known.updated(final, is_complete=changes.is_complete, keeps_groups=_keeps_groups(images)), changes
 
 
 def recorded_images(images: Images, record: SplitRecord) -> Images:
@@ -257,6 +241,7 @@ def _images_of(owner: Owner, *, is_held_out: bool) -> Iterator[_Image]:
             aliases=aliases[i],
             may_test=may_test[i],
             near_copy=images.near_copies[i] if images.near_copies else "",
+            picture=images.pictures[i] if images.pictures else "",
         )
 
 

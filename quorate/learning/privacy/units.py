@@ -10,7 +10,6 @@ import torch
 from quorate.data.images import Indices
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.splitting.private_units import private_units
-from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 
@@ -34,12 +33,6 @@ def training_groups(experiment: Experiment, owner: Owner) -> torch.Tensor | None
         return None
     numbers = unit_numbers(owner, owner.parts.train, experiment.unit_privacy.unit)
     return numbers if len(torch.unique(numbers)) < len(numbers) else None
-
-
-def training_hash(owner: Owner) -> str:
-    """A hash of the files, classes and groups of an owner's training images."""
-    images = owner.images.take(owner.parts.train)
-    return digest(canonical([images.contents, images.classes, images.labels.tolist(), list(map(ascii, images.groups))]))
 
 
 def unit_shares(x: torch.Tensor, groups: torch.Tensor | None) -> torch.Tensor:

@@ -9,7 +9,7 @@ from quorate.data.images import NO_DOMAIN
 from quorate.data.reading.corrections import labels_of
 from quorate.data.reading.review_tables import CHECKED, Original, Row, SourceRecord, separator_for
 from quorate.data.selection import SELECTION_COLUMN
-from quorate.data.splitting.owners import _with_split_or_domains
+from quorate.data.splitting.owners import with_split_or_domains
 from quorate.infra.formats.safe_csv import BYTE_ORDER_MARK, Cell, csv_line, without_marks
 from quorate.schemas._suspect import Suspect
 from quorate.schemas.base import canonical
@@ -81,7 +81,7 @@ def _separator(progress: Progress) -> str:
 def _columns(labelled: Labelled) -> Mapping[str, Sequence[str]]:
     """What else the data set says about each image. Validation images that Quorate has chosen are chosen again."""
     try:
-        images = _with_split_or_domains(labelled.images, labelled.data.hold_out)
+        images = with_split_or_domains(labelled.images, labelled.data.hold_out)
     except DataError:  # a run will ask what the folders mean
         images = labelled.images
     parts = ["train" if part == "val" and images.is_val_added else part for part in images.parts]
