@@ -12,9 +12,9 @@ from quorate.schemas.policy import Level
 from quorate.schemas.privacy import MaskedSum
 from quorate.schemas.scores.untested import SiteTest
 
-Sent = Literal["description", "model", "update", "answer", "refusal", "failure", "images", "own_model", "loss"]
+Sent = Literal["description", "model", "update", "answer", "refusal", "failure", "images", "own_model"]
 """What can leave a site. model: version 0, made without images. answer: a manifest. images: for a black box.
-own_model: of one client's images alone, for other sites. loss: stands for releases whose own lines are lost."""
+own_model: of one client's images alone, for other sites."""
 
 NOWHERE = "nowhere"
 """Where the line of a stopped task says that it went. Nothing is sent for it. The same holds for the charge for noisy
@@ -32,7 +32,7 @@ class SentRecord(Frozen):
     delta: that of the run, in the line of such an update.
     masked_sum: of an update at the level `masks`. It stays at the site.
     split_numbers: the masked numbers left in parts, whose sums show more than the total. Only stored lines have it.
-    lost_releases: how many a loss stands for.
+    lost_releases: set if this failure stands for releases whose own lines are lost (see `workers.governance.tally`).
     """
 
     model_config = ConfigDict(extra="ignore")  # an unknown field must not hide a line's charge
@@ -56,7 +56,7 @@ class SentRecord(Frozen):
     noise_multiplier: float | None = Field(default=None, gt=0, exclude_if=operator.not_)
     delta: float | None = Field(default=None, gt=0, exclude_if=operator.not_)
     release: str = Field(default="", exclude_if=operator.not_)
-    lost_releases: Count = Field(default=0, exclude_if=operator.not_)
+    lost_releases: Count | None = Field(default=None, exclude_if=lambda count: count is None)
     content: dict[str, Any] = Field(default={}, exclude_if=operator.not_)
 
     @property

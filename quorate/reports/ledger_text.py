@@ -102,8 +102,6 @@ def remarks(summary: RunSummary) -> Iterator[str]:
     yield from (f"{summary.run}: {one_line(exposure, _LONGEST_EXPOSURE)}" for exposure in summary.exposures)
     if summary.images:
         yield f"{summary.run}: {counted(summary.images, 'image')} went to a black box"
-    if summary.sent["loss"]:
-        yield f"{summary.run}: the charge for releases that only the coordinator had counted"
     if models := summary.sent["own_model"]:
         yield f"{summary.run}: {counted(models, 'own model')} left for other sites to score"
     if summary.split_numbers:
@@ -119,10 +117,8 @@ def heading(record: SentRecord) -> str:
     sent = f"{what.replace('_', ' '):<15} {size(record.bytes):>8}  {record.sha256[:12]}"
     if record.release and record.what == "answer":
         sent = "noise added to the counts of right and wrong answers"
-    if record.what == "loss":
-        sent = (
-            f"lost: {counted(record.lost_releases, 'release')}" if record.lost_releases else "charge for lost releases"
-        )
+    if record.lost_releases is not None:
+        sent = f"the charge for {record.lost_releases or 'earlier'} releases whose lines are lost"
     if record.exposure:
         sent = "the masked sums single this site out"
     if record.stop_reason:

@@ -95,19 +95,19 @@ def _lines_between(own: Tally, told: Tally, delta: float) -> Iterator[SentRecord
     """The lines that raise each figure to the one that was told. The count is last, so a crash cannot hide a charge."""
     whole = max(0.0, told.whole - own.whole)
     if whole:
-        yield _line(epsilon=whole)
+        yield _line(0, epsilon=whole)
     cost = told.cost - own.cost
-    if cost > 0:
-        epsilon = max(told.summed - own.summed - whole, epsilon_of(cost, delta))
-        yield _line(epsilon=epsilon, noise_multiplier=cost**-0.5)
-    yield _line(lost_releases=told.releases - own.releases)
+    epsilon = max(told.summed - own.summed - whole, epsilon_of(cost, delta))
+    charge = {"epsilon": epsilon, "noise_multiplier": cost**-0.5} if cost > 0 else {}
+    yield _line(told.releases - own.releases, **charge)
 
 
-def _line(**charge: float) -> SentRecord:
+def _line(releases: int, **charge: float) -> SentRecord:
     now = datetime.now(UTC)
-    experiment = digest(canonical([now.isoformat(), charge]))  # each charge counts as a run of its own
-    nothing = {"what": "loss", "to": NOWHERE, "bytes": 0, "sha256": digest(b"")}
-    return SentRecord.model_validate({"time": now, "run": RUN, "experiment": experiment, **nothing, **charge})
+    experiment = digest(canonical([now.isoformat(), releases]))  # each charge counts as a run of its own
+    facts = {"time": now, "run": RUN, "experiment": experiment, "lost_releases": releases}
+    nothing = {"what": "failure", "to": NOWHERE, "bytes": 0, "sha256": digest(b"")}
+    return SentRecord.model_validate({**facts, **nothing, **charge})
 
 
 class Witness:
