@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 from pydantic import Field, StringConstraints
 
 from quorate.schemas.base import Frozen, Label, Name
+from quorate.schemas.privacy import Guarantee
 
 Use = Literal["train", "val", "test", "free"]
 """The part of an image. `free`: it is held out or belongs to no client, so a later run may put it into any part."""
@@ -66,6 +67,7 @@ class EarlierRun(Frozen):
     has_folds: both runs cross-validate. classes: those of its model, in a simulation whose record lacks them.
     images_in_folds: how many it has cross-validated on, in a simulation without its record.
     new_sites: those of the present run that are known to have trained neither in it nor in any of its ancestors.
+    privacy: that of its model, for the sites of a private run.
     """
 
     run: Name
@@ -75,6 +77,7 @@ class EarlierRun(Frozen):
     classes: tuple[str, ...] = Field(default=(), exclude_if=lambda classes: not classes)
     images_in_folds: int = Field(default=0, ge=0, le=2**53, exclude_if=lambda count: not count)
     new_sites: tuple[Name, ...] = Field(default=(), exclude_if=lambda sites: not sites)
+    privacy: Guarantee | None = Field(default=None, exclude_if=lambda privacy: privacy is None)
 
 
 def shared_tests_warning(images: int) -> str:
