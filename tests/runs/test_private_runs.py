@@ -49,12 +49,12 @@ def why_it_fails(federation, experiment):
     return report.reason
 
 
-def test_init_protects_patients_and_shares_the_noise(tmp_path, capsys):
+def test_init_protects_patients_and_each_owner_adds_all_the_noise(tmp_path, capsys):
     file = table(paint(tmp_path / "own"), patient=lambda i: f"p{i // 3}")
     made, said = read(quorate.init(file, backbone="tiny", epsilon=3), "r", {}), capsys.readouterr().err
     assert (made.privacy.unit, made.method.name) == ("auto", "clipped_logistic")
-    assert made.secure_aggregation and made.rounds.floor == made.rounds.in_flight >= 3
-    assert "protects each patient" in said and "a share of the noise" in said
+    assert not made.secure_aggregation and made.rounds.in_flight >= 3
+    assert "protects each patient" in said and "the full noise" in said
     assert quorate.init(tmp_path / "own" / "flat", backbone="tiny", epsilon=3)["privacy"] == {"epsilon": 3}
     assert "no patients were found" in capsys.readouterr().err
 
