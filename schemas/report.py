@@ -18,6 +18,7 @@ from quorate.schemas.scores._trust import Trust
 from quorate.schemas.scores.benefit import Benefit, Change, Question
 from quorate.schemas.scores.central_test import CentralTest
 from quorate.schemas.scores.class_scores import Cell, ClassScores, Scores
+from quorate.schemas.scores.decline import Decline
 from quorate.schemas.scores.headline import Headline
 from quorate.schemas.scores.noisy import NoisyScores
 from quorate.schemas.scores.overall import Overall
@@ -167,6 +168,9 @@ class Report(Frozen):
     virtual_seconds: float | None = Field(None, description="virtual seconds; null for a run on the wall clock")
     objective: StoredObjective = Field("single_label", description="decides what accuracy means (docs/data.md)")
     headline: Headline = Field(Headline(unstated="untested"), description="of the last version")
+    decline: Decline | None = Field(
+        None, exclude_if=operator.not_, description="if the model clearly loses to its start; it then needs its version"
+    )
     accuracy: Accuracies
     scored_with: ScoredWith = Field(
         "joint",
@@ -242,6 +246,11 @@ class Report(Frozen):
     seed: NonNegativeInt
     code_version: str
     backbone_fingerprint: str
+
+    @property
+    def model_name(self) -> str:
+        """What commands call its model: the name of the run, and after a decline its version too."""
+        return f"{self.run}@{self.version}" if self.decline else self.run
 
     @property
     def unlearned(self) -> set[str]:

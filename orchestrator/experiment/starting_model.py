@@ -23,7 +23,7 @@ from quorate.learning.linear.folds import left_out_name, next_fold
 from quorate.learning.linear.model_tensors import ModelTensors, needs_statistics
 from quorate.learning.method import INNER, Method, State
 from quorate.orchestrator.experiment.earlier_images import with_recognised
-from quorate.orchestrator.storage import _lineage, run_folder, snapshots
+from quorate.orchestrator.storage import _lineage, declined_models, run_folder, snapshots
 from quorate.orchestrator.storage.model_lookup import Wanted, find_model
 from quorate.orchestrator.storage.whole_models import with_fold_models
 from quorate.schemas.adapter import AdapterFacts
@@ -63,6 +63,8 @@ def lasting_file(wanted: Wanted, folder: Path = Path()) -> Path:
     needs a version, or the same experiment would start from another model each time.
     """
     found = find_model(wanted, folder, store_first=True)
+    if refused := declined_models.refusal(wanted, found):
+        raise refused
     if isinstance(found, Path):
         return found.absolute()
     if not found.has_ended and wanted.version is None and snapshots.split_version(wanted.run)[1] is None:

@@ -1,7 +1,7 @@
 """Says in plain sentences where joining has helped or hurt, where the model fails, and what a run has changed."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from math import inf, sqrt
+from math import inf
 
 from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome import weak_classes
@@ -20,8 +20,6 @@ _LEVEL = 0.02
 """Two models are level if the whole interval of their difference is this near to zero."""
 _FAR = 0.2
 """A loss that is worth a look at the labels, or at a class."""
-_NOTABLE = 0.05
-"""A smaller loss against zero-shot is not worth a warning."""
 _WIDEST = 0.5
 """From this margin on, an interval is as wide as the whole scale of accuracies."""
 
@@ -56,7 +54,7 @@ def points(gain: Gain | Difference) -> str:
 
 def failures(report: Report) -> Iterator[str]:
     """Where the model is of no use."""
-    yield from _worse_than_untrained(report)
+    yield from _decline(report)
     if report.ranking is None:
         yield from _commonest_class(report)
         yield from weak_classes.of_joint_model(report)
@@ -64,22 +62,8 @@ def failures(report: Report) -> Iterator[str]:
     yield from _hidden_by_personal_models(report)
 
 
-def _chance(report: Report, before: float, after: float, units: float) -> float:
-    """About two standard errors of the difference."""
-    if report.headline.score and report.headline.measure != "accuracy":
-        return sqrt(2) * (report.headline.score.high - after)
-    if 0 < units < FEWEST_OF_OWNER:
-        return 1.0
-    return 2 * sqrt((before * (1 - before) + after * (1 - after)) / units) if units else _FAR
-
-
-def _worse_than_untrained(report: Report) -> Iterator[str]:
-    found = report.headline
-    if found.is_noisy or found.unstated == "near_copies":  # other sentences speak of these
-        return
-    before, after = (found.zero_shot, found.value) if found.zero_shot is not None else report.accuracy.change()
-    units = found.units or sum(c.images for c in report.classes)
-    if before is None or after is None or before - after <= max(_NOTABLE, _chance(report, before, after, units)):
+def _decline(report: Report) -> Iterator[str]:
+    if report.decline is None:
         return
     if report.trust and report.trust.contradictions:
         cure = "correct the labels first"
@@ -89,7 +73,8 @@ def _worse_than_untrained(report: Report) -> Iterator[str]:
         cure = "check the captions; if the method is not cca, lower its lr or use cca"
     else:
         cure = "check the labels; if the method is not logistic, lower its lr or use logistic"
-    yield f"training made the model worse ({_from_to(report, before, after)}): {cure}"
+    yield f"training made the model worse ({report.decline}): {cure}"
+    yield Answer(f"the model is clearly worse than its start, so commands take it only as {report.model_name}")
 
 
 def _from_to(report: Report, before: float, after: float) -> str:

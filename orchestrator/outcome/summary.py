@@ -4,11 +4,12 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
-from quorate.orchestrator.outcome import absences, new_owners, pace, tuning
+from quorate.orchestrator.outcome import absences, harmed_sites, new_owners, pace, tuning
 from quorate.orchestrator.outcome._trust import trust_at
 from quorate.orchestrator.outcome.central_test import central_test_at
 from quorate.orchestrator.outcome.reviews import review_at
 from quorate.orchestrator.outcome.untested import untested_in
+from quorate.orchestrator.storage.whole_privacy import with_earlier
 from quorate.schemas import events as kinds
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.causes import Stop
@@ -16,6 +17,7 @@ from quorate.schemas.errors import RunFailed
 from quorate.schemas.events import AcceptedEvent, AnsweredEvent, AskedEvent, ClosedEvent, Update, of_type
 from quorate.schemas.from_events._questions import Answers
 from quorate.schemas.from_events._reliability import ReportedDoubt
+from quorate.schemas.from_events.decline import decline_at
 from quorate.schemas.from_events.evaluations import Evaluations, mean
 from quorate.schemas.from_events.headline import headline_at
 from quorate.schemas.from_events.near_copies import stated
@@ -95,6 +97,7 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
         found["not_compared"] = headline.reason
     return found | {
         "headline": headline,
+        "decline": decline_at(evaluations, version),
         "scored_with": evaluations.scored_with(version),
         "trust": trust_at(evaluations, version),
     }
@@ -187,6 +190,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
     if not totals.counts["started"] or finished is None:
         raise RunFailed(f"run {run} has not ended", hint=Command("run", Flag("resume", run)))
     of_scores = (*tuning.warnings(events, totals), *new_owners.warnings(stated(totals.evaluations), totals.version))
+    of_scores += tuple(harmed_sites.warnings(totals.evaluations, totals.version))
     return Report(
         run=run,
         status=finished.status,
@@ -200,7 +204,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         seconds=max(0.0, events[-1].wall - events[0].wall),
         virtual_seconds=events[-1].at - totals.started_at if started.virtual else None,
         best=_best(finished.best, totals.evaluations) if finished.best else None,
-        privacy=privacy(events).get(totals.version),
+        privacy=with_earlier(privacy(events).get(totals.version), events),
         warnings=(*dict.fromkeys(_warnings(events, totals.evaluations)), *totals.final_warnings(), *of_scores),
         **_traffic(totals),
         split_numbers=started.split_numbers,

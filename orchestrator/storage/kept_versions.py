@@ -11,8 +11,9 @@ from quorate.schemas.base import digest
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.events import StartedEvent
+from quorate.schemas.from_events.decline import RELEASED
 from quorate.schemas.from_events.short_names import owner_id
-from quorate.schemas.messages import BlobRef
+from quorate.schemas.messages import BlobRef, ClientResult
 from quorate.schemas.run_records import Event
 from quorate.schemas.site_records import KeptEvaluation
 from quorate.workers.governance.kept_results import MODEL, PERSONAL, PRIVATE, KeptResults
@@ -51,12 +52,18 @@ def journal(evaluations: Sequence[KeptEvaluation]) -> list[Event]:
         _event("started", first, None, started | {"code_version": last.code_version, "virtual": False}),
         _event("described", first, None, described),
         *(
-            _event("evaluated", kept, r.client, r.metrics | r.model_dump(mode="json", include=COUNTS))
+            _event("evaluated", kept, r.client, _scores(r))
             for kept in evaluations
             for r in kept.results
             if not r.failed
         ),
     ]
+
+
+def _scores(result: ClientResult) -> dict[str, Any]:
+    """The counts that the site has sent get another name, or they would take the place of its exact scores."""
+    counts = result.model_dump(mode="json", include={*COUNTS, "noisy_counts"})
+    return result.metrics | {name if name in COUNTS else RELEASED: value for name, value in counts.items()}
 
 
 def early_model(results: KeptResults, kept: KeptEvaluation) -> EarlyModel | None:

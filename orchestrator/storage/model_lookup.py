@@ -45,6 +45,7 @@ class Wanted:
 
     plugins: those from outside of Quorate that may be loaded; None allows all.
     is_implied: nobody has named the client (see `with_own_model`), so no export may hold its model.
+    is_resolved: `run` is the file to which a name without a version has led.
     """
 
     run: str
@@ -57,6 +58,14 @@ class Wanted:
     weights: Path | None = None
     plugins: Collection[str] | None = ()
     is_implied: bool = False
+    is_resolved: bool = False
+
+    @property
+    def names_version(self) -> bool:
+        """Whether the user has named the model by the number of its version, or by its file."""
+        path = Path(self.run)
+        is_in_name = path.suffix == ".safetensors" or snapshots.split_version(path.name)[1] is not None
+        return self.version is not None or (is_in_name and not self.is_resolved)
 
 
 Place = Callable[[Wanted], Path | Snapshot | None]

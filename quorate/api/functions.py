@@ -135,6 +135,7 @@ def load(
 
     With `variant="visitors"`, the result predicts with that model, but its scores are still those of the main model.
     If the run was scored with the owners' own models, predicting needs an `owner`, or a `variant` such as "all".
+    If training has made the model clearly worse, predicting needs its `version`.
     After a private run, a site predicts with its personal model, and `variant="all"` takes the joint one. An export has
     the personal model only if you name the owner.
 
@@ -147,7 +148,7 @@ def load(
     wanted = with_own_model(Wanted(str(run), version, best, client, kept, error_rate, group, path, allowed))
     return Result(
         _find(wanted).file, group=wanted.group, client=wanted.client, weights=path, plugins=allowed, site=kept,
-        error_rate=error_rate, is_implied=wanted.is_implied,
+        error_rate=error_rate, is_implied=wanted.is_implied, is_resolved=not wanted.names_version,
     )  # fmt: skip
 
 

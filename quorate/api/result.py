@@ -1,6 +1,7 @@
 """The result of a run, for programs and notebooks. Imports torch only when the model is used."""
 
 from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -70,14 +71,18 @@ class Result:
         site: Path | None = None,
         error_rate: float | None = None,
         is_implied: bool = False,
+        is_resolved: bool = False,
     ) -> None:
         """folder: or an adapter file. The others are those of `quorate.load`; plugins None: all may be loaded.
 
         is_implied: the client is the site's own, and nobody has named it. An export then has the joint model.
+        is_resolved: the name of a run without a version has led to this file.
         """
         path = folder.absolute()
         self._file = run_folder.best_in(path) if best else run_folder.adapter_in(path) or path / run_folder.ADAPTER
-        self._wanted = Wanted(str(path), None, best, client, site, error_rate, group, weights, plugins, is_implied)
+        self._wanted = Wanted(
+            str(path), None, best, client, site, error_rate, group, weights, plugins, is_implied, is_resolved
+        )
         self.folder, self.is_best = self._file.parent, self._file.name == run_folder.BEST
         self._stored = self._read_stored()
         self._journal = read_journal(self.folder) if self._has_scores else []
@@ -411,16 +416,20 @@ class Result:
     def _pictures(self, source: bool | str | Path) -> "list[Picture]":
         from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
         from quorate.reports.html import pictures  # noqa: PLC0415
+        from quorate.use.open_model import open_file  # noqa: PLC0415
 
+        with standard_settings():  # a report names its version, and also shows the mistakes of a declined model
+            opened = open_file(self._file, replace(self._wanted, version=self.version))
+        opened.require_scored()
         if isinstance(source, bool):
             experiment = Experiment.from_stored(first(self._events, StartedEvent).experiment)
             folds = pictures.of_run(self.folder, experiment, settings.read().cache, self._wanted.plugins)
         else:
-            folds = dict.fromkeys(pictures.of_folder(Path(source).expanduser(), self._classifier.facts.classes))
+            folds = dict.fromkeys(pictures.of_folder(Path(source).expanduser(), opened.classifier.facts.classes))
         with standard_settings():
-            models = {fold: self._opened.without(fold) for fold in set(folds.values()) if fold is not None}
+            models = {fold: opened.without(fold) for fold in set(folds.values()) if fold is not None}
             without = {image: models[fold] for image, fold in folds.items() if fold is not None}
-            return pictures.classified(list(folds), self._classifier, without)
+            return pictures.classified(list(folds), opened.classifier, without)
 
     def _read_stored(self) -> Report | AdapterFacts:
         """The report of the run, or the facts of an adapter that has none beside it."""

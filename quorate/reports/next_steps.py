@@ -3,6 +3,7 @@
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -11,7 +12,6 @@ from quorate.infra.disk.file_status import exists, is_dir, is_file
 from quorate.infra.formats.safetensors_header import read_metadata
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.terminal.formatting import listed
-from quorate.orchestrator.outcome.private_scores import is_doubtful
 from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.orchestrator.storage.run_folder import ADAPTER, REPORT, stored_report
 from quorate.reports.screen import Step
@@ -39,7 +39,9 @@ def after_run(report: Report, folder: Path, experiment: Mapping[str, Any], file:
     yield from _with_missing_sites(report, folder / "experiment.yaml", experiment)
     is_sample, has_classes = data_name(experiment) in ("icons", "shapes"), report.objective != "captions"
     uses = _uses(report, folder, experiment, is_sample=is_sample)
-    if not has_classes:
+    if report.decline:
+        yield replace(next(uses), purpose="try it anyway")
+    elif not has_classes:
         yield next(uses)
     if not is_sample:
         yield from _more_test_images(report, experiment)
@@ -106,7 +108,7 @@ def _with_missing_sites(report: Report, stored: Path, experiment: Mapping[str, A
 
 
 def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sample: bool) -> Iterator[Step]:
-    run, method, facts = report.run, method_name(experiment), _adapter_facts(folder)
+    run, method, facts = report.model_name, method_name(experiment), _adapter_facts(folder)
     backbone = _name(experiment.get("model", {}).get("backbone"))
     plugins = [Flag("plugin", name) for name in (method, backbone) if ":" in name]
     variants, has_sites = _variants(facts), bool(experiment.get("sites"))
@@ -127,7 +129,7 @@ def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sam
     elif not is_sample:
         yield Step("score new images", Command("evaluate", run, "NEW_IMAGES", *scored))
     yield Step("try it in a browser", Command("serve", run, *scored))
-    if ":" not in backbone and not is_doubtful(report):  # only open_clip's models can be exported
+    if ":" not in backbone and not report.decline:  # only open_clip's models can be exported
         yield Step("export the model", Command("export", run, Flag("to", _free(f"{run}-model")), *options))
         if report.objective == "single_label" and not is_sample and not profile_of(method).tunes_tower:
             to = Flag("to", _free("adapted"))

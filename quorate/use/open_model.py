@@ -13,7 +13,7 @@ from quorate.learning.inference._familiar import FEWEST_IMAGES
 from quorate.learning.inference.adapter_file import Adapter, shared_part, with_weights
 from quorate.learning.inference.classifier import Classifier, attached, classifier
 from quorate.learning.linear.model_tensors import ModelTensors
-from quorate.orchestrator.storage import run_folder, snapshots
+from quorate.orchestrator.storage import declined_models, run_folder, snapshots
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.places import guesses, is_there
@@ -21,7 +21,7 @@ from quorate.orchestrator.storage.whole_models import with_fold_models
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.background import Background
-from quorate.schemas.errors import ConfigError, ModelNotChosen, WeightsUnavailable
+from quorate.schemas.errors import ConfigError, WeightsUnavailable
 from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import ALL, VISITORS
@@ -29,7 +29,7 @@ from quorate.schemas.method_profile import profile_of
 from quorate.schemas.report import Report
 from quorate.schemas.scores._doubt import FEWEST_DISTANCES
 from quorate.use import backbone_copy
-from quorate.use.client_model import adapter_for
+from quorate.use.client_model import adapter_for, has_personal_models
 from quorate.use.description import Description, Source, describe, missing_choice, note_on
 from quorate.use.result_lookup import find_result
 
@@ -45,7 +45,8 @@ class Opened:
     beside it. wanted: the options that it was opened with. notes_on_choice: which model this is, if that may
     surprise. notes_on_use: what to know about its answers. Each note is a line.
     description: which model this is and its score, if its run has several. The notes have that too.
-    notes_on_state: those of the choice that say if its run has failed, or still lacks sites.
+    notes_on_state: those of the choice that say if its run has failed, has declined, or still lacks sites.
+    missing_choice: what the user must name before the model may answer.
     """
 
     classifier: Classifier
@@ -56,10 +57,10 @@ class Opened:
     notes_on_use: tuple[str, ...]
     description: Description | None = None
     notes_on_state: tuple[str, ...] = ()
-    missing_choice: ModelNotChosen | None = None
+    missing_choice: ConfigError | None = None
 
     def require_scored(self) -> None:
-        """Raise ModelNotChosen unless the run was scored with this model, or the user has named it."""
+        """Raise ConfigError if the run was scored with other models or has declined, unless the user has named it."""
         if self.missing_choice:
             raise self.missing_choice
 
@@ -136,15 +137,28 @@ def open_file(file: Path, wanted: Wanted, check: Check | None = None) -> Opened:
     facts, source = adapter.facts, Source.of(file, adapter.facts.version, wanted)
     description = describe(adapter, source)
     which = [note_on(adapter, source, description)] if description else []
-    report = source.report
-    failure = [f"run {report.run} has failed: {report.reason}"] if report and report.status == "failed" else []
-    on_state = (*failure, *early_notes(facts))
+    on_state = (*_run_notes(adapter, source), *early_notes(facts))
     on_choice = (*on_state, *which, *threshold_notes(facts, wanted))
     on_use = tuple(_notes(model, source))
     if wanted.group == ALL and not facts.group:  # it only confirms the shared model
         wanted = replace(wanted, group=None)
     missing = missing_choice(adapter, source, description)
+    if not (missing or _is_adapted_to_owner(adapter, wanted)):
+        missing = declined_models.refusal(wanted, file)
     return Opened(model, adapter, file, wanted, on_choice, on_use, description, on_state, missing)
+
+
+def _run_notes(adapter: Adapter, source: Source) -> Iterator[str]:
+    report = source.report
+    if report and report.status == "failed":
+        yield f"run {report.run} has failed: {report.reason}"
+    if report and report.decline and source.wanted.names_version and not _is_adapted_to_owner(adapter, source.wanted):
+        yield f"training made this model clearly worse ({report.decline})"
+
+
+def _is_adapted_to_owner(adapter: Adapter, wanted: Wanted) -> bool:
+    """Whether an owner has fitted this model after the training, so that the run's headline is not about it."""
+    return bool(adapter.facts.client) and not has_personal_models(adapter.facts.method.name, wanted.plugins)
 
 
 def site_weights(wanted: Wanted) -> AbstractContextManager[None]:
@@ -252,6 +266,11 @@ def _notes(model: Classifier, source: Source) -> Iterator[str]:
             needs = (
                 f"{FEWEST_IMAGES} training images and {FEWEST_DISTANCES} validation or test images or patients, in a "
                 "site's private run or in a logistic one"
+            )
+        elif source.started.experiment.get("sites") and source.started.experiment.get("privacy"):
+            needs = (
+                f"a site's personal model, with {FEWEST_IMAGES} training images and {FEWEST_DISTANCES} validation or "
+                "test images or patients; a joint model with noise never has it"
             )
         why = f"that needs {needs}" if needs else "the run goes on, and its final model may have one"
         lack = "no flag for unfamiliar images"

@@ -108,7 +108,7 @@ def test_python_and_the_commands_use_the_best_version(images, tmp_path, monkeypa
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
     result, blue = quorate.run(peaked(images, 4), verbose=False), images / "flat" / "blue" / "000.png"
-    assert result.best.predict(blue) == ["blue"] != result.predict(blue)
+    assert result.best.predict(blue) == ["blue"] != quorate.load("toy@4", plugins=PLUGINS).predict(blue)
     assert result.best.accuracy == result.details.best.mean == result.zero_shot > result.accuracy
     assert result.history[2]["validation"] == pytest.approx(result.details.best.validation)
     assert quorate.run(peaked(images, 0), start_from=result.best, verbose=False).accuracy == result.zero_shot

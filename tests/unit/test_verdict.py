@@ -193,7 +193,8 @@ def test_a_personal_model_must_be_the_clients_own_and_of_a_sane_size(client, siz
 )
 def test_a_model_that_training_made_worse_gets_a_warning_with_a_cure(right, wrong, warns):
     cells = [(0, 0, right), (0, 1, wrong)]
-    found = report(ann={"accuracy": right / (right + wrong), "predictions": {"cells": cells}})
-    found = found.model_copy(update={"accuracy": found.accuracy.model_copy(update={"zero_shot": {"ann": 0.92}})})
+    scores = {"examples": right + wrong, "accuracy": right / (right + wrong), "zero_shot": 0.92}
+    last = make_event("evaluated", 9, 2, "ann", predictions={"cells": cells}, **scores)
+    found = summary.build_report("r", [STARTED, DESCRIBED, last, FINISHED], SHA256)
     said = [line for line in verdicts(found) if line.startswith("training made the model worse")]
     assert len(said) == warns and all("(92.0 to 60.0 %)" in line and "lower its lr" in line for line in said)

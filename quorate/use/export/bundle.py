@@ -24,7 +24,7 @@ from quorate.learning.inference.classifier import Classifier, attached
 from quorate.models import _block_statistics, _export
 from quorate.models._export import TANH
 from quorate.models._fit import RESIZE_MODES, fit_of
-from quorate.orchestrator.storage import _lineage, run_folder
+from quorate.orchestrator.storage import _lineage, declined_models, run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.outages import warn_once
@@ -211,6 +211,8 @@ def export_file(file: Path, wanted: Wanted, to: Path, *, onnx: bool = False, sin
     if wanted.is_implied:
         wanted = replace(wanted, client=None, is_implied=False)
     with site_weights(wanted), TemporaryDirectory(prefix="quorate-") as folder:
+        if not wanted.client and (refused := declined_models.refusal(wanted, file)):  # the copy below has no scores
+            raise refused
         opened = open_file(file if wanted.client else without_own_figures(file, Path(folder)), wanted)
         opened.require_scored()
         notes = write(opened, to, onnx=onnx, single_output=single_output)

@@ -42,10 +42,12 @@ class JointModel:
     def open(cls, wanted: Wanted, classes: Sequence[str] = ()) -> Self:
         """Open a run, an export or an adapter file. classes: by default those of the model. Raises ConfigError."""
         with open_model(wanted, partial(check_model, classes=classes)) as opened:
-            if error := opened.missing_choice:
+            try:
+                opened.require_scored()
+            except ModelNotChosen as error:
                 export = Command("export", opened.run, Flag("to", "DIR"))
                 hint = advise("name the folder of `{}`, where {}", export, error.hint)
-                raise ModelNotChosen(error.message, hint=hint)
+                raise ModelNotChosen(error.message, hint=hint) from None
             facts = opened.classifier.facts
             return cls(
                 opened.name,

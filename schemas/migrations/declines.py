@@ -1,0 +1,17 @@
+"""Reports of format 12 and before do not say whether their model has declined. The journal of their run tells."""
+
+from collections.abc import Callable, Iterable
+
+from quorate.schemas.from_events.decline import decline_at
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.report import Report
+from quorate.schemas.run_records import Event
+
+
+def with_decline(report: Report, read_journal: Callable[[], Iterable[Event]]) -> Report:
+    """Return a stored report with its decline. The journal is read only if there can be one."""
+    headline = report.headline
+    is_lower = headline.score and headline.score.value < (headline.zero_shot or 0)
+    if report.decline or not (is_lower or report.change):
+        return report
+    return report.model_copy(update={"decline": decline_at(Evaluations(read_journal()), report.version)})
