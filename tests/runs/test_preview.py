@@ -1,19 +1,28 @@
 """A preview is what sites will do: its noise, its cost on a central test, and who takes part."""
 
+import json
 import shutil
 from pathlib import Path
 
 import pytest
 import yaml
+from click.testing import CliRunner
+from PIL import Image
 
 import quorate
+from quorate.api import site_checks
+from quorate.api.findings import Findings
 from quorate.api.functions import read
+from quorate.cli.app import quorate as cli
 from quorate.data.splitting.central_images import without_owned_tests
 from quorate.data.splitting.owners import read_images
 from quorate.data.splitting.run_split import Splitter
+from quorate.infra.access.key_folder import KeyFolder
+from quorate.infra.sites.status import SiteStatus
+from quorate.orchestrator.service.spool import Service, Spool
 from quorate.schemas.experiment import Data
 from quorate.schemas.scores.central_test import CENTRAL_TEST
-from tests.support.hospitals import BACKBONE, SITES
+from tests.support.hospitals import BACKBONE, SITES, federated
 from tests.support.objectives import command
 from tests.support.toys import paint
 from tests.support.videos import film
@@ -74,3 +83,70 @@ def test_a_central_test_keeps_the_images_that_the_owners_only_test_on(tmp_path):
     film(tmp_path / "images/test", range(16, 24), frames=[0])
     shutil.copytree("images/test", "central")
     assert len(central_files(with_central(), seed=0, independent=True)) == 8
+
+
+def saved_again(file, target):
+    Image.open(file).save(target, compress_level=0)
+
+
+def of_the_same_patient(file, target):
+    Image.open(file).point(lambda level: level // 2).rotate(45).save(target)
+
+
+@slow
+@pytest.mark.parametrize(
+    ("relate", "params"),
+    [(shutil.copy, {}), (saved_again, {}), (of_the_same_patient, {"roles": {"group": ["name:1"]}})],
+)
+def test_compare_gives_the_cost_of_noise_on_a_central_test_with_images_of_the_owners(relate, params):
+    paint(Path("images"), domains=("north", "west"), per_class=16)
+    shutil.move("images/west", "central")
+    own = sorted(Path("central").glob("*/*"))
+    for file in own:
+        file.rename(file.with_stem(f"9{file.stem}"))
+    shutil.move("images/north", "north")
+    shutil.copytree("north", "images", dirs_exist_ok=True)
+    for file in sorted(Path("images").glob("*/*"))[::2]:
+        relate(file, Path("central", file.parent.name, file.name))
+    data = with_central(**params).model_dump(mode="json") | {"partition": {"name": "iid", "params": {"clients": 3}}}
+    values = {"name": "r", "data": data, "method": "logistic"} | QUICK
+    exact = quorate.run(values, name="exact", verbose=False)
+    noisy = quorate.run(values, name="noisy", verbose=False, privacy={"epsilon": 8})
+    assert exact.test.images == noisy.test.images == len(own)
+    assert all(any("leaves out 24 " in text for text in run.details.warnings) for run in (exact, noisy))
+    (difference,) = json.loads(command("compare", "exact", "noisy", "--json"))["differences"]
+    assert difference["estimates"]["central_test"]["mean"] == pytest.approx(noisy.test.value - exact.test.value)
+
+
+@pytest.fixture
+def four_sites(monkeypatch):
+    """Returns a function that gives west a state."""
+    monkeypatch.setenv("QUORATE_KEYS", "keys")
+    KeyFolder(Path("keys")).init()
+
+    def give(state):
+        known = [*(SiteStatus(name, "site", 1, "online") for name in SITES), SiteStatus("west", "site", 1, state)]
+        known.append(SiteStatus("vault", "key-holder", 1, "online"))
+        monkeypatch.setattr(site_checks, "site_statuses", lambda *_: known)
+
+    return give
+
+
+@pytest.mark.parametrize(("state", "count"), [("online", 1), ("waiting", 1), ("offline", 0), ("invited", 0)])
+def test_a_connected_site_that_the_run_leaves_out_is_named_however_full_the_screen_is(four_sites, state, count):
+    four_sites(state)
+    findings = Findings(quiet=True)
+    site_checks.check_sites(federated(), findings)
+    assert len(findings.warnings) == count and findings.urgent == set(findings.warnings)
+    assert all("west" in text and "`sites`" in text and "vault" not in text for text in findings.warnings)
+
+
+@slow
+def test_check_and_submit_name_it(four_sites):
+    four_sites("online")
+    Path("joint.yaml").write_text(yaml.safe_dump({"name": "joint", "sites": list(SITES), "method": "logistic"} | QUICK))
+    with Spool().as_service(Service(bus="redis", max_runs=1)):
+        for verb in ("check", "submit"):
+            done = CliRunner().invoke(cli, [verb, "joint.yaml"])
+            assert done.exit_code == 0, done.output
+            assert any("warning" in line and "west" in line for line in done.output.splitlines())
