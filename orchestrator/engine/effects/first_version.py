@@ -15,7 +15,7 @@ from quorate.orchestrator.engine.effects.first_estimate import checked_estimate
 from quorate.orchestrator.engine.effects.first_state import read_first_state
 from quorate.orchestrator.engine.effects.increments import with_width
 from quorate.orchestrator.experiment import fold_rules, label_rules, starting_model
-from quorate.orchestrator.experiment.earlier_privacy import total_note
+from quorate.orchestrator.experiment.earlier_privacy import earlier_guarantee, total_note
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.experiment.renamed_classes import Renames
 from quorate.schemas.advice import for_caller
@@ -48,8 +48,10 @@ def failing_the_run() -> Iterator[None]:
 
 def earlier_run(context: Context) -> EarlierRun | None:
     """Return the run that the experiment starts from."""
+    experiment = context.plan.experiment
     with failing_the_run():
-        return starting_model.earlier_run(context.plan.experiment, context.commits.blobs)
+        earlier = starting_model.earlier_run(experiment, context.commits.blobs)
+    return earlier and earlier.model_copy(update={"privacy": earlier_guarantee(experiment)})
 
 
 # --- the setting
