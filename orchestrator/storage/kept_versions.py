@@ -41,7 +41,8 @@ def journal(evaluations: Sequence[KeptEvaluation]) -> list[Event]:
     first, last = evaluations[0], evaluations[-1]
     experiment = last.setting.experiment
     started = {"experiment": experiment.model_dump(mode="json"), "seed": experiment.seed, "site": last.site}
-    started |= {"earlier": last.setting.earlier.run} if last.setting.earlier else {}
+    if earlier := last.setting.earlier:
+        started |= {"earlier": earlier.run, "earlier_privacy": earlier.model_dump().get("privacy")}
     began = StartedEvent.model_validate(started | {"code_version": first.code_version})  # it may have been upgraded
     started |= {"split_numbers": True} if last.split_numbers or began.has_split_numbers else {}
     described = last.model_dump(mode="json", include={"clients", "domains"}) | {"held_out": sorted(last.held_out)}
