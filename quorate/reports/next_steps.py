@@ -129,7 +129,8 @@ def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sam
     elif not is_sample:
         yield Step("score new images", Command("evaluate", run, "NEW_IMAGES", *scored))
     yield Step("try it in a browser", Command("serve", run, *scored))
-    if ":" not in backbone and not report.decline:  # only open_clip's models can be exported
+    has_lost_class = report.noisy_scores and report.noisy_scores.lost
+    if ":" not in backbone and not (report.decline or has_lost_class):  # only open_clip's models can be exported
         yield Step("export the model", Command("export", run, Flag("to", _free(f"{run}-model")), *options))
         if report.objective == "single_label" and not is_sample and not profile_of(method).tunes_tower:
             to = Flag("to", _free("adapted"))
