@@ -5,7 +5,7 @@ around it. So pictures that all resemble each other, as X-rays do, are none. Nei
 video, which are a crowd themselves. After the training, `_near_copies` therefore searches for what has remained.
 """
 
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -44,21 +44,26 @@ def with_near_copies(
     sides: by content, where an earlier run had an image. Two that it has parted are not joined, so they stay there.
     sources: where each image comes from, if only those of one source are joined. None goes with every source.
     """
-    compared = _compared(images)
-    if len(compared) <= CROWD:
-        return images
-    thumbnails = Thumbnails(cache)
-    files = PathList(images.paths).strings
     sets = DisjointSets()
-    for block in np.array_split(compared, -(-len(compared) // BLOCK)):
-        outlines = thumbnails.outlines({images.contents[i]: files[i] for i in block})
-        grey = b"".join(outlines.get(images.contents[i], bytes(_OUTLINE_SIDE**2)) for i in block)
-        for one, other in block[_pairs(_likeness(grey), images.labels[block])].tolist():
+    for block, likeness in compared_blocks(images, cache, fewest=CROWD + 1):
+        for one, other in block[near_pairs(likeness, images.labels[block])].tolist():
             are_parted = len({sides.get(images.contents[i]) for i in (one, other)} - {None}) > 1
             are_foreign = bool(sources) and len({sources[one], sources[other]} - {None}) > 1
             if not (are_parted or are_foreign):
                 sets.join(images.copies[one], images.copies[other])
     return replace(images, copies=tuple(map(sets.root, images.copies)))
+
+
+def compared_blocks(images: Images, cache: Path, *, fewest: int) -> Iterator[tuple[Indices, Matrix]]:
+    """Yield the images without a group in blocks, each with the likeness of its pairs; none if they are too few."""
+    compared = _compared(images)
+    if len(compared) < fewest:
+        return
+    thumbnails = Thumbnails(cache)
+    files = PathList(images.paths).strings
+    for block in np.array_split(compared, -(-len(compared) // BLOCK)):
+        outlines = thumbnails.outlines({images.contents[i]: files[i] for i in block})
+        yield block, _likeness(b"".join(outlines.get(images.contents[i], bytes(_OUTLINE_SIDE**2)) for i in block))
 
 
 def _compared(images: Images) -> Indices:
@@ -99,7 +104,7 @@ def _crowd(likeness: Matrix, labels: Indices) -> Matrix:
     return crowd
 
 
-def _pairs(likeness: Matrix, labels: Indices) -> Indices:
+def near_pairs(likeness: Matrix, labels: Indices) -> Indices:
     """The places of each two images that are near copies: (pairs, 2).
 
     Look-alikes, such as handwritten digits, can chain a whole class together. A fold would then lack that class. So the
