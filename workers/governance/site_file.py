@@ -15,7 +15,7 @@ from quorate.workers.governance.run_states import ending_of
 SITE_FILE = Path("site.yaml")
 """Where the owner's commands look for the site."""
 
-_DEMANDS = ("epsilon", "methods", "backbones")
+_LEVEL = ("policy", "protection")
 
 
 def is_site_file(keys: Set[str]) -> bool:
@@ -29,12 +29,20 @@ def parse_site(document: Document, path: Path) -> SiteData:
     """The site in the document of a file, with the absolute path of its private folder. Raises ConfigError."""
     if not document.values.get("data"):
         raise ConfigError(f"{path} has no `data`", hint="e.g. `data: {name: folder, params: {root: images}}`")
-    for key in _DEMANDS:  # to YAML this is null, which would drop the demand
-        if document.written(("policy", key)) == "":
-            at = document.place(("policy", key))
-            raise ConfigError(f"{at}: policy.{key} has no value", hint="give it one, or delete the line")
+    _refuse_blanks(document)
     site = parse(SiteData, document.values, document.place, document.written)
     return site.model_copy(update={"private": path.absolute().parent / site.private.expanduser()})
+
+
+def _refuse_blanks(document: Document) -> None:
+    """To YAML a blank is null, which would drop a demand. A written null is meant, but it is no level."""
+    policy = document.values.get("policy")
+    values = {(key,): value for key, value in document.values.items()}
+    values |= {("policy", key): value for key, value in policy.items()} if isinstance(policy, dict) else {}
+    for keys, value in values.items():
+        if value is None and (not document.written(keys) or keys == _LEVEL):
+            message = f"{document.place(keys)}: {'.'.join(keys)} has no value"
+            raise ConfigError(message, hint="give it one, or delete the line")
 
 
 def read_site_file(path: Path | None = None) -> SiteData:
