@@ -1,6 +1,7 @@
 # One site in a container (docs/deploy.md). It opens no port. Put the invitation into the folder SITE as
 # site.invitation, then: IMAGES=/path/to/images SITE_USER=$(id -u):$(id -g) docker compose -f compose.site.yaml up --detach
 # PROTECTION is noise, masks or none. It goes into site.yaml, and a new site has noise.
+# LOOK_ALIKES is group or distinct. Set it if the log asks about pictures that look like copies.
 # With rootless Docker, set SITE_USER=0:0: root in the container is then your own user.
 name: quorate-site
 
@@ -13,7 +14,7 @@ services:
       args:
         TORCH_BUILD: ${TORCH_BUILD:-auto}
         TORCH_REQUIREMENTS: ${TORCH_REQUIREMENTS:-}
-    command: [quorate, join, site.invitation, /images, "--protection=${PROTECTION:-}"]
+    command: [quorate, join, site.invitation, /images, "--protection=${PROTECTION:-}", "--look-alikes=${LOOK_ALIKES:-}"]
     working_dir: /site # site.yaml, the credentials, the ledger and the models
     user: ${SITE_USER:?is not set. It is UID:GID of the owner of the folder SITE}
     environment:

@@ -69,7 +69,7 @@ class Data(Frozen):
     code. hold_out: domains that are only evaluated. partition: divides the images among owners; null is one owner.
     corrections: the table of `quorate review`, which changes the labels of some images and leaves others out.
     test: the central test set, as a second data set by name and params. No owner has its images, and the shared model
-    is scored on all of them that it has not learned from. The report lists it as the held-out `central-test`.
+    is scored on all of them that no owner may learn from. The report lists it as the held-out `central-test`.
     """
 
     name: str = "folder"
@@ -538,6 +538,9 @@ class Setting(Frozen):
         return self.first_version + self.experiment.rounds.versions
 
 
+LookAlikeAnswer = Literal["group", "distinct"]
+
+
 class SiteData(Frozen):
     """The contents of a site.yaml, which never leave the site.
 
@@ -550,6 +553,8 @@ class SiteData(Frozen):
     endpoints: the URLs of black-box models to which an experiment may send the images of this site.
     share_domains: tell runs the names of the domains, which may be those of folders.
     classes: the classes whose names the owner has confirmed. A site at the level `noise` names no others.
+    look_alikes: the owner's answer at the level `noise` if pictures look like copies, or if patients share one. `group`
+    adopts the groups that the site finds, as `fixed-groups.csv` in `private`. `distinct` confirms that they differ.
     policy: which runs the site works for, and what it tells them.
     """
 
@@ -561,6 +566,7 @@ class SiteData(Frozen):
     key_holder: Enrolment | None = Field(default=None, exclude_if=lambda enrolment: enrolment is None)
     share_domains: bool = Field(default=False, exclude_if=operator.not_)
     classes: tuple[Label, ...] | None = Field(default=None, exclude_if=lambda classes: classes is None)
+    look_alikes: LookAlikeAnswer | None = Field(default=None, exclude_if=operator.not_)
     policy: Policy = Field(default=Policy(), exclude_if=lambda policy: policy == Policy())
 
     @model_validator(mode="before")

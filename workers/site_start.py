@@ -40,13 +40,14 @@ class SiteStart:
         self._as_log = as_log
         self._record = LastStart(name, file.parent, settings.read().cache)
         self._shown: SiteData | None = None
+        self._looked: tuple[SiteData, str] | None = None
         self._was_stopped = False
 
     def show(self, *, with_policy: bool = True) -> None:
-        """Print the policy, unless it was printed for the same file already, or still waits for its owner's choice."""
+        """Print the policy, unless it was printed for the same file already, or still waits for its owner's answer."""
         with suppress(ConfigError):  # the worker refuses to start, and says why
             site = read_site_file(self._file)
-            if site != self._shown and with_policy and not self._record.lacks_choice(site):
+            if site != self._shown and with_policy and not (self._record.lacks_choice(site) or self._look(site)):
                 self._print_policy(site)
             self._shown = site
 
@@ -77,7 +78,7 @@ class SiteStart:
         """Return the site once nothing is left to ask. A service that exited instead would be restarted for ever."""
         said = ""
         with ExitStack() as waiting:
-            while question := self._question(site := read_site_file(self._file)):
+            while question := self._question(site := read_site_file(self._file)) or self._look(site):
                 if not said:
                     waiting.enter_context(self._telling_coordinator(site))
                 if question != said:
@@ -105,6 +106,15 @@ class SiteStart:
         data = Flag("data", self._file) if self._file != SITE_FILE else ""
         command = Command("approve", Flag("changes"), self._name, data)
         return advise("{}. It waits until its owner undoes that, or confirms it with `{}`", problem, command)
+
+    def _look(self, site: SiteData) -> str:
+        """What the owner has to answer about look-alikes. The images are read once for each state of the file."""
+        from quorate.workers.privacy.look_alike_question import open_question  # noqa: PLC0415
+
+        if self._looked is None or self._looked[0] != site:
+            self._looked = site, open_question(self._file, settings.read().cache)
+        question = self._looked[1]
+        return question and advise("{} waits for its owner, because {}", self._name, question)
 
     def _confirm(self, site: SiteData, problem: str) -> None:
         print_warning(problem)

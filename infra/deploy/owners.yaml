@@ -47,6 +47,7 @@ services:
       HF_HOME: /site/cache/huggingface
       TORCH_HOME: /site/cache/torch
       PROTECTION: ${PROTECTION:-} # noise, masks or none; a new site has noise
+      LOOK_ALIKES: ${LOOK_ALIKES:-} # group or distinct, if the log asks about pictures that look like copies
       QUORATE_WEIGHTS: /weights
       QUORATE_DEVICE: ${QUORATE_DEVICE:-auto}
       QUORATE_LOG: ${QUORATE_LOG:-warning}

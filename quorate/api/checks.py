@@ -18,7 +18,9 @@ from quorate.data.encoding.features import Features
 from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import with_copies
 from quorate.data.images import UNREADABLE_HINT, Images
+from quorate.data.pictures import with_pictures
 from quorate.data.public_images import about_public, public_warnings
+from quorate.data.reading.group_ids import patients_apart
 from quorate.data.reading.selection_column import CAN_TEST
 from quorate.data.splitting.group_split import units_of
 from quorate.data.splitting.label_records import with_relabelled
@@ -63,6 +65,7 @@ from quorate.workers.execution.site import shared_domains
 from quorate.workers.governance import _announcement, _exposure, refusals
 from quorate.workers.governance.rare_images import without_rare_images
 from quorate.workers.governance.summary import class_warnings, policy_lines, policy_rules
+from quorate.workers.privacy.look_alike_question import SiteUnits
 from quorate.workers.privacy.weak_units import Promise, WeakUnits
 
 BATCH = 256
@@ -235,7 +238,7 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
     """Check what a site offers, without a backbone: each run chooses its own."""
     check_copies(environment.weights, findings)
     with findings.step("reading the data") as status:
-        images = with_copies(read_images(site.data, environment.cache), environment.cache)
+        images, unit = _site_images(site, environment.cache, findings)
         owners = Splitter(site.data, 0, "site").first_owners(images)
         findings.warnings += data_warnings(images, owners, REPLACED)
         findings.urgent |= {str(own) for own in data_findings(images, owners) if own.kind == "groups as classes"}
@@ -250,14 +253,30 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         findings.warnings[:0] = unconfirmed = list(class_warnings(site, owners.classes))
         findings.urgent.update(unconfirmed)
         findings.facts += _what_leaves(site, owners)
-        findings.facts += (f"policy: {line}" for line in policy_lines(site))
-        exposure = list(_what_sums_show(site.policy, owners))
+        findings.facts += (f"policy: {line}" for line in policy_lines(site, unit))
+        exposure = list(_what_sums_show(site.policy, owners, unit))
         findings.facts += exposure
         _note_weak_units(site.policy, owners, environment.cache, findings)
-        findings.summary += _site_summary(site, owners, exposure)
+        findings.summary += _site_summary(site, owners, exposure, unit)
         is_masked = bool(site.policy.needs_masks or site.key_holder)
         refused = refusals.of_counts(site.policy, (owners.clients | owners.held_out).values(), masked=is_masked)
         findings.warnings += (refusal.message for refusal in refused)
+
+
+def _site_images(site: SiteData, cache: Path, findings: Findings) -> tuple[Images, str]:
+    """Return the images with the groups that runs give them, and the unit of the site's budget if it has one."""
+    if site.policy.level != "noise":
+        return with_copies(read_images(site.data, cache), cache), ""
+    with patients_apart():
+        images = with_copies(read_images(site.data, cache), cache)
+    units = SiteUnits.read(site, cache)
+    findings.problems += filter(None, [units.question])
+    if lacking := sorted(set(images.paths) - {*units.used.paths, *units.used.skipped}):
+        count = counted(len(lacking), "image")
+        warning = f"runs leave out {count} without a group, such as {path_text(lacking[0])} (name the group of each)"
+        findings.warnings.append(warning)
+        findings.urgent.add(warning)
+    return SiteUnits(site, with_pictures(images, cache), cache).used, units.unit
 
 
 def _usable_with_masks(owners: Owners, policy: Policy, findings: Findings) -> Owners:
@@ -274,16 +293,16 @@ def _usable_with_masks(owners: Owners, policy: Policy, findings: Findings) -> Ow
     return left
 
 
-def _what_sums_show(policy: Policy, owners: Owners) -> Iterator[str]:
+def _what_sums_show(policy: Policy, owners: Owners, unit: str) -> Iterator[str]:
     if owners.objective == "captions":
         return _exposure.of_captions(policy)
-    return _exposure.of_policy(policy, [len(owner.parts.train) for owner in owners.clients.values()])
+    return _exposure.of_policy(policy, [len(owner.parts.train) for owner in owners.clients.values()], unit)
 
 
 def _note_weak_units(policy: Policy, owners: Owners, cache: Path, findings: Findings) -> None:
     """A site without a budget may never have a private run, so it gets no warning."""
-    if policy.epsilon:
-        weak = WeakUnits(owners, Promise(policy.epsilon, policy.delta, policy.unit), cache)
+    if promise := Promise.of_policy(policy):
+        weak = WeakUnits(owners, promise, cache)
         findings.warnings[:0] = urgent = list(weak.warnings(at_site=True))
         findings.urgent.update(urgent)
     else:
@@ -292,8 +311,8 @@ def _note_weak_units(policy: Policy, owners: Owners, cache: Path, findings: Find
     findings.facts += weak.listing()
 
 
-def _site_summary(site: SiteData, owners: Owners, exposure: Sequence[str]) -> Iterator[str]:
-    yield f"Policy: {policy_rules(site)}."
+def _site_summary(site: SiteData, owners: Owners, exposure: Sequence[str], unit: str) -> Iterator[str]:
+    yield f"Policy: {policy_rules(site, unit)}."
     leaving = _exposure.may_leave_in_brief(site, has_captions=not owners.classes)
     endpoints = listed([*map(str, site.endpoints)])
     images = f"The images themselves can go to {endpoints}" if endpoints else "Images do not"

@@ -16,7 +16,7 @@ from quorate.cli.app import program
 from quorate.cli.compose import data_copy, host_files, proposal
 from quorate.cli.compose.delivery import PAGE, Copier, holding, saved_runs
 from quorate.cli.compose.host_user import as_container_user, become_owner
-from quorate.cli.options import EXPERIMENT, LEVEL, F
+from quorate.cli.options import EXPERIMENT, LEVEL, LOOK_ALIKE_ANSWER, F
 from quorate.infra import logs
 from quorate.infra.disk.file_status import exists
 from quorate.infra.terminal.formatting import counted, echo, plain, print_warning
@@ -24,6 +24,7 @@ from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.run_folder import FOLDER
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import LookAlikeAnswer
 from quorate.schemas.policy import Level
 
 FILE = click.Path(path_type=Path, readable=False)
@@ -197,11 +198,15 @@ def invite(folders: Path, owners: str) -> None:
 @HOST_FOLDER
 @OWNERS_OPTIONS
 @click.option("--protection", type=LEVEL, envvar="PROTECTION", help="That of the site.")
-def join(invitation: Path, images: Path, host_folder: str, owners_options: str, protection: Level | None) -> None:
+@click.option("--look-alikes", type=LOOK_ALIKE_ANSWER, envvar="LOOK_ALIKES", help="The answer of its owner.")
+def join(
+    invitation: Path, images: Path, *, host_folder: str, owners_options: str, protection: Level | None,
+    look_alikes: LookAlikeAnswer | None,
+) -> None:  # fmt: skip
     """Write site.yaml with the user's options, and become `quorate join`."""
     from quorate.cli.compose import sites  # noqa: PLC0415
 
-    sites.join(invitation, images, host_folder, owners_options, protection)
+    sites.join(invitation, images, host_folder, owners_options, protection, answer=look_alikes)
 
 
 @steps.command("join-in-pod")

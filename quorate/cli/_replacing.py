@@ -1,13 +1,14 @@
 """Writes the file of `quorate init`. If one is there, it keeps a copy and says what is gone."""
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from quorate.cli import choosing
-from quorate.cli.site_choices import owners_at
+from quorate.cli.site_choices import units_at
 from quorate.discovery.show.new_experiment import CLASSES_COMMENT
 from quorate.infra.disk.file_status import is_file
 from quorate.infra.disk.files import os_errors
@@ -19,9 +20,12 @@ from quorate.infra.terminal.formatting import listed, path_text, print_note, pri
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.policy import WHAT_OTHERS_LEARN, Level, Policy
-from quorate.workers.governance.site_edits import policy_entry, with_classes, with_level
+from quorate.workers.governance.site_edits import policy_entry, save, with_classes, with_level
 from quorate.workers.governance.site_file import is_site_file, read_site_file
 from quorate.workers.governance.summary import class_warnings
+
+if TYPE_CHECKING:
+    from quorate.workers.privacy.look_alike_question import SiteUnits
 
 
 def write_file(target: Path, text: str) -> None:
@@ -33,33 +37,47 @@ def write_file(target: Path, text: str) -> None:
         target.write_text(text, encoding="utf-8")
 
 
-def write_site_file(target: Path, text: str, level: Level | None, classes: Sequence[str]) -> None:
+def write_site_file(target: Path, text: str, level: Level | None) -> None:
     """Write a new site file, or the `data` of this text and a named level into an old one. Raises ConfigError."""
-    if (edited := _with_new_data(target, text)) is None:
-        new = YamlText(str(target), text + policy_entry(level or Policy().level))
-        write_file(target, (with_classes(_without_comment(new), classes) if classes else new).text)
+    edited = _with_new_data(target, text)
+    proposes_classes = edited is None or _has_proposed_list(target)
+    if edited is None:
+        write_file(target, text + policy_entry(level or Policy().level))
     else:
-        _update(target, edited, level, classes)
+        _update(target, edited, level, replaces_list=proposes_classes)
     try:
-        site = read_site_file(target)
+        read_site_file(target)
     except ConfigError as e:
         print_warning(f"the lines that were kept have a mistake: {e}")
         return
+    if units := units_at(target):
+        if proposes_classes and not units.question:
+            _list_classes(target, units)
+        _print_choices(read_site_file(target), units)
+
+
+def _list_classes(target: Path, units: "SiteUnits") -> None:
+    names = units.proposed_classes()
+    if names and set(names) != set(units.site.classes or ()):
+        save(target, with_classes(_without_comment(YamlText.read(target)), names))
+    if note := units.about_rare_classes():
+        choosing.echo(note)
+
+
+def _print_choices(site: SiteData, units: "SiteUnits") -> None:
     if site.policy.is_chosen:
-        choosing.echo(f"protection {site.policy.level}: {WHAT_OTHERS_LEARN[site.policy.level]}")
+        unit = f" Here it protects each {units.unit}." if site.policy.epsilon else ""
+        choosing.echo(f"protection {site.policy.level}: {WHAT_OTHERS_LEARN[site.policy.level]}{unit}")
     if site.classes:
         choosing.echo(f"these names of classes may leave: {listed(site.classes, len(site.classes))}")
-    for warning in class_warnings(site, classes):
-        print_warning(warning)
+    for warning in (*filter(None, [units.question]), *class_warnings(site, units.used.classes)):
+        print_warning(str(warning))
 
 
-def _update(target: Path, old: YamlText, level: Level | None, classes: Sequence[str]) -> None:
+def _update(target: Path, old: YamlText, level: Level | None, *, replaces_list: bool) -> None:
     """old: with the new `data`."""
     new = with_level(old, level) if level else old
-    changed = ["data", *(["policy.protection"] if new != old else [])]
-    if classes and (listing := _list_of_all_classes(target)) and listing != set(classes):
-        new = with_classes(new, classes)
-        changed.append("classes")
+    changed = ["data", *(["policy.protection"] if new != old else []), *(["classes"] if replaces_list else [])]
     if "classes" in new.main_keys():
         new = _without_comment(new)
     _replace(target, new.encoded())
@@ -68,13 +86,13 @@ def _update(target: Path, old: YamlText, level: Level | None, classes: Sequence[
         choosing.echo(f"replaced only {replaced} in {path_text(target)}, and kept {', '.join(kept)}")
 
 
-def _list_of_all_classes(target: Path) -> set[str]:
-    """The file's list, if it is just what its `data` has. Any other list is the owner's work, and stays."""
+def _has_proposed_list(target: Path) -> bool:
+    """Whether the file lists just what its `data` give. Any other list is the owner's work, and stays."""
     with suppress(ConfigError):
         listing = set(read_site_file(target).classes or ())
-        if listing and (owners := owners_at(target)) and listing == set(owners.classes):
-            return listing
-    return set()
+        units = units_at(target) if listing else None
+        return bool(units and listing == set(units.proposed_classes()))
+    return False
 
 
 def _without_comment(file: YamlText) -> YamlText:

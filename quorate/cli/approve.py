@@ -9,6 +9,7 @@ import click
 import yaml
 
 from quorate.cli.options import SITE, SiteName
+from quorate.cli.site_choices import units_at
 from quorate.infra import settings
 from quorate.infra.disk.files import os_errors
 from quorate.infra.plugins import about
@@ -31,6 +32,7 @@ from quorate.workers.governance.summary import summary
 
 if TYPE_CHECKING:
     from quorate.data.splitting.owners import Owners
+    from quorate.workers.privacy.look_alike_question import SiteUnits
 
 
 @click.command()
@@ -89,13 +91,16 @@ def _revoke(here: SiteData, sha256: str) -> None:
 def _ask(request: ApprovalRequest, questions: Sequence[Question], site: Path, *, is_sure: bool) -> None:
     here = read_site_file(site)
     sha256 = experiment_hash(request.experiment)
-    _print_summary(request, here)
+    units = _units(site) if request.experiment.unit_privacy else None
+    unit = _unit_of(request.experiment, here.policy, units)
+    _print_summary(request, here, unit)
     _print_experiment(request, here.policy)
-    _print_updates(request.experiment, site, here.policy)
+    _print_updates(request.experiment, site, here.policy, unit)
     if not is_sure:  # on a terminal, the details have pushed these lines out of sight
         click.echo()
-        _print_summary(request, here)
-    _warn_of_weak_units(request.experiment, site)
+        _print_summary(request, here, unit)
+    if units:
+        _warn_of_weak_units(request.experiment, units)
     for question in questions:
         print_lines(formatting.stdout(), formatting.plain(question.text), wrap=True)
     if not (is_sure or _is_confirmed(f"Approve experiment {sha256[:SHOWN]}?", "the experiment is not approved")):
@@ -174,8 +179,8 @@ def _find(requests: Mapping[str, ApprovalRequest], name: str, private: Path) -> 
     return found[0], requests[found[0]]
 
 
-def _print_summary(request: ApprovalRequest, site: SiteData) -> None:
-    lines = (f"{heading + ':':<13}{one_line(text)}" for heading, text in summary(request, site).items())
+def _print_summary(request: ApprovalRequest, site: SiteData, unit: str) -> None:
+    lines = (f"{heading + ':':<13}{one_line(text)}" for heading, text in summary(request, site, unit).items())
     print_lines(formatting.stdout(), "\n".join([*lines, ""]))
 
 
@@ -197,20 +202,20 @@ def _print_experiment(request: ApprovalRequest, policy: Policy) -> None:
         echo(textwrap.fill(str(item), console.width, initial_indent="- ", subsequent_indent="  "))
 
 
-def _print_updates(experiment: Experiment, site: Path, policy: Policy) -> None:
+def _print_updates(experiment: Experiment, site: Path, policy: Policy, unit: str) -> None:
     """What the updates of this method hold, and what they show."""
     name, console = experiment.method.name, formatting.stdout()
     sends = next((p.facts.get("sends") for p in about("quorate.learning.methods") if p.name == name), None)
     held = _exposure.of_updates(experiment, sends or "") or "The method does not say what they hold."
     print_lines(console, f"The updates of {name}. {held}", wrap=True)
-    for line in _exposure_of(experiment, site, policy):
+    for line in _exposure_of(experiment, site, policy, unit):
         echo(textwrap.fill(line, console.width, initial_indent="- ", subsequent_indent="  "))
 
 
-def _exposure_of(experiment: Experiment, site: Path, policy: Policy) -> Iterator[str]:
+def _exposure_of(experiment: Experiment, site: Path, policy: Policy, unit: str) -> Iterator[str]:
     if privacy := experiment.privacy:
         shown = "this run adds to the earlier model" if experiment.start_from else "the model shows"
-        yield f"privacy per {unit_word(privacy.unit)} with epsilon {privacy.epsilon:g} limits what {shown}"
+        yield f"privacy per {unit} with epsilon {privacy.epsilon:g} limits what {shown}"
         return
     if experiment.method_profile.sums_validation_images:
         yield from _exposure.of_captions(policy)
@@ -223,13 +228,27 @@ def _exposure_of(experiment: Experiment, site: Path, policy: Policy) -> Iterator
             yield "with use_all_labels, the updates come from the test images too"
 
 
-def _warn_of_weak_units(experiment: Experiment, site: Path) -> None:
-    if experiment.privacy and experiment.privacy.is_per_unit and (owners := _owners(site)):
-        from quorate.workers.privacy.weak_units import Promise, WeakUnits  # noqa: PLC0415
+def _unit_of(experiment: Experiment, policy: Policy, units: "SiteUnits | None") -> str:
+    """The unit that a run has at this site, in words; empty if it has no privacy."""
+    if experiment.privacy is None:
+        return ""
+    unit = "group" if (experiment.privacy.unit, policy.unit) == ("auto", "group") else experiment.privacy.unit
+    return units.record.in_words(unit) if units else unit_word(unit)
 
-        promise = Promise.of(experiment)
-        for warning in WeakUnits(owners, promise, settings.read().cache).warnings(at_site=True) if promise else ():
-            print_warning(warning)
+
+def _warn_of_weak_units(experiment: Experiment, units: "SiteUnits") -> None:
+    from quorate.workers.privacy.weak_units import Promise  # noqa: PLC0415
+
+    promise = Promise.of(experiment)
+    for warning in units.weak(promise).warnings(at_site=True) if promise else ():
+        print_warning(warning)
+
+
+def _units(site: Path) -> "SiteUnits | None":
+    """None if the images cannot be read."""
+    if (units := units_at(site)) is None:
+        print_warning("the images cannot be counted; " + Command("check", site).quoted + " says why")
+    return units
 
 
 def _owners(site: Path) -> "Owners | None":

@@ -55,7 +55,7 @@ class NewFile:
         if proposal.confirmation:
             confirmation_page.write_confirmation(proposal.confirmation, run_name(self.images), page)
         if self.is_site:
-            write_site_file(self.target, proposal.text, self.level, proposal.owners.classes)
+            write_site_file(self.target, proposal.text, self.level)
         else:
             write_file(self.target, proposal.text)
         classes = counted(len(proposal.owners.classes), "class") if proposal.owners.classes else "captions"

@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 
 from quorate.api.findings import Findings
-from quorate.cli.options import FILE, PROTECTION
+from quorate.cli.options import FILE, LOOK_ALIKE_ANSWER, PROTECTION
 from quorate.cli.owner_terminal import KeyHolderTeller, SiteTeller, choose_log_level
 from quorate.cli.site_choices import SiteChoices
 from quorate.infra import logs, settings
@@ -31,6 +31,7 @@ from quorate.reports.screen import Step
 from quorate.schemas.advice import Command, Flag, advise, has_flag
 from quorate.schemas.disk_faults import DiskFault
 from quorate.schemas.errors import BusError, ConfigError, DataError, StoreUnavailable
+from quorate.schemas.experiment import LookAlikeAnswer
 from quorate.schemas.policy import Level, Policy
 from quorate.workers import celery_worker
 from quorate.workers.governance.disk_check import disk_fault
@@ -48,18 +49,27 @@ _LIMITS = f"`policy` in {SITE_FILE} limits what runs may ask"
 @click.argument("invitation", type=FILE, required=False)
 @click.argument("images", type=FILE, required=False)
 @PROTECTION
+@click.option(
+    "--look-alikes",
+    type=LOOK_ALIKE_ANSWER,
+    help="If pictures look like copies: adopt the groups found, or confirm that they differ. It goes into site.yaml.",
+)
 @click.option("--yes", is_flag=True, help="Ask nothing, and confirm the classes found, unless site.yaml lists some.")
 @click.option("--health", is_flag=True, help="Start nothing; exit with 0 if this site is online and can work.")
 @click.option("-v", "--verbose", is_flag=True, help="Show the whole log, and at the first start all findings.")
 def join(
-    invitation: Path | None, images: Path | None, *, protection: Level | None, yes: bool, health: bool, verbose: bool
-) -> None:
+    invitation: Path | None, images: Path | None, *, protection: Level | None, look_alikes: LookAlikeAnswer | None,
+    yes: bool, health: bool, verbose: bool,
+) -> None:  # fmt: skip
     """Join a federation with an INVITATION and a folder or table of IMAGES, and work until Ctrl-C.
 
     It checks the connection and the images, and writes site.yaml unless there is one. In a terminal, it first asks for
     the site's protection, and whether the names of its classes may leave. The current folder then holds the site's
     credentials, ledger and models. Later, `quorate join` alone starts the site again. Each start shows the policy. A
     site that protects less than at its last start, or has lost its ledger, waits until you confirm that.
+
+    At the level `noise`, a site does not start while pictures look like copies and name no group, or while patients
+    share one. It asks about that once, and --yes is no answer.
 
     It prints a line when a run begins, needs approval, pauses or ends. A terminal shows only the warnings and errors of
     the log, unless you add --verbose or set QUORATE_LOG. A file or a pipe gets the whole log, as JSON.
@@ -69,7 +79,7 @@ def join(
     if health:
         sys.exit(_print_health(_joined()))
     has_joined = joining.stored_credentials() is not None
-    choices = SiteChoices(SITE_FILE, protection, is_sure=yes)
+    choices = SiteChoices(SITE_FILE, protection, is_sure=yes, answer=look_alikes)
     credentials = _credentials(invitation, images, choices, verbose=verbose) if invitation else _joined()
     _check_role(credentials, choices)
     start = SiteStart(credentials.site, SITE_FILE)
@@ -105,8 +115,9 @@ def _joined() -> Invitation:
 
 
 def _check_role(invitation: Invitation, choices: SiteChoices) -> None:
-    if choices.level and invitation.role == "key-holder":
-        raise ConfigError("a key holder has no images to protect", hint="leave out " + Flag("protection"))
+    if (choices.level or choices.answer) and invitation.role == "key-holder":
+        flag = Flag("protection" if choices.level else "look-alikes")
+        raise ConfigError("a key holder has no images to protect", hint="leave out " + flag)
 
 
 def _credentials(file: Path, images: Path | None, choices: SiteChoices, *, verbose: bool) -> Invitation:

@@ -15,12 +15,14 @@ from quorate.infra.terminal.formatting import counted, echo, one_line, print_err
 from quorate.reports import ledger_text
 from quorate.schemas.advice import Command, joined
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import SiteData
 from quorate.schemas.policy import Policy
 from quorate.schemas.site_records import SentRecord
 from quorate.schemas.site_terms import rounded_down
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.site_file import read_site_file
 from quorate.workers.governance.spending import Spending
+from quorate.workers.governance.unit_record import recorded_unit
 
 INDENT = "    "
 
@@ -39,7 +41,7 @@ def ledger(run: str | None, site: Path | None, as_json: bool) -> None:
     book = Ledger(here.private)
     records = book.records(on_damage=damaged.append)
     if run is None:
-        _print_summary(records, here.policy, as_json)
+        _print_summary(records, here, as_json)
     else:
         _print_run(records, run, as_json)
     if damaged:
@@ -47,7 +49,8 @@ def ledger(run: str | None, site: Path | None, as_json: bool) -> None:
         sys.exit(1)
 
 
-def _print_summary(records: Iterator[SentRecord], policy: Policy, as_json: bool) -> None:
+def _print_summary(records: Iterator[SentRecord], site: SiteData, as_json: bool) -> None:
+    policy = site.policy
     spending, console = Spending(), formatting.stdout()
     summaries = ledger_text.summarise(_counted_in(spending, records))
     for summary in summaries:
@@ -61,6 +64,7 @@ def _print_summary(records: Iterator[SentRecord], policy: Policy, as_json: bool)
     console.print(ledger_text.summary_table(summaries))
     lines = [remark for summary in summaries for remark in ledger_text.remarks(summary)]
     lines += _budget(spending, policy) if spending.runs or policy.epsilon else ()
+    lines += [f"the budget holds per {recorded_unit(site)}"] if policy.epsilon else ()
     lines.append(Command("ledger", "RUN").quoted + " lists each update and answer of a run")
     print_lines(console, joined("\n", lines), wrap=True)
 
@@ -78,7 +82,8 @@ def _budget(spending: Spending, policy: Policy) -> Iterator[str]:
         return
     if policy.accounting == "exact":
         left = rounded_down(spending.left(policy, policy.delta))
-        yield f"a new run may have epsilon {left:g}; if it needs more, you are asked"
+        unasked = min(left, policy.run_epsilon)
+        yield f"a new run may have epsilon {left:g}; if it needs more than {unasked:g}, you are asked"
         if any(run.is_charged_whole for run in spending.runs.values()):
             yield "runs with privacy per owner, or without recorded noise, add their whole epsilon and their delta"
     elif exact != charged:

@@ -13,6 +13,7 @@ from quorate.infra import settings
 from quorate.infra.terminal.formatting import path_text, print_warning
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.schemas.base import TypedName
+from quorate.schemas.experiment import LookAlikeAnswer
 from quorate.schemas.policy import Level
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -31,11 +32,11 @@ class SiteName(click.ParamType[str]):
             self.fail(f"{value!r} cannot name a site: use letters, digits, _ . and -, 64 at most", param, ctx)
 
 
-class LevelName(click.Choice[str]):
-    """A level of protection. Compose passes an empty word for a variable that is not set."""
+class ChoiceOrBlank(click.Choice[str]):
+    """One of some words. Compose passes an empty word for a variable that is not set."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """The level, or None."""
+        """The word, or None."""
         return super().convert(value, param, ctx) if value else None
 
 
@@ -120,7 +121,8 @@ SITE = click.option(
     callback=_with_weights_beside,
     help="At a site: its file.  [default: site.yaml]",
 )
-LEVEL = LevelName(get_args(Level))
+LEVEL = ChoiceOrBlank(get_args(Level))
+LOOK_ALIKE_ANSWER = ChoiceOrBlank(get_args(LookAlikeAnswer))
 PROTECTION = click.option(
     "--protection", type=LEVEL, help="What may leave a site. It goes into site.yaml.  [default for a new site: noise]"
 )

@@ -1,10 +1,9 @@
-"""Lets the owner of a site choose its protection and confirm its classes, and writes both into site.yaml."""
+"""Lets the owner of a site choose its protection, answer for look-alikes and confirm its classes, in site.yaml."""
 
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 import click
 
@@ -13,36 +12,41 @@ from quorate.infra import settings
 from quorate.infra.formats.yaml_edits import YamlText
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import LookAlikeAnswer
 from quorate.schemas.policy import WHAT_OTHERS_LEARN, Level
-from quorate.workers.governance.site_edits import save, with_classes, with_level
+from quorate.workers.governance.site_edits import save, with_answer, with_classes, with_level
 from quorate.workers.governance.site_file import read_site_file
 
 if TYPE_CHECKING:
-    from quorate.data.splitting.owners import Owners
+    from quorate.workers.privacy.look_alike_question import SiteUnits
 
 
-@dataclass
+@dataclass(frozen=True)
 class SiteChoices:
-    """level: the one that the command names. is_sure: it confirms the classes that are found, and asks nothing."""
+    """level, answer: what the command says. is_sure: it confirms the classes that are found, and asks nothing."""
 
     file: Path
     level: Level | None
     is_sure: bool
+    answer: LookAlikeAnswer | None = None
 
     def settle(self, *, is_open: bool) -> None:
         """Write what the owner has said. is_open: the owner has never been asked. Raises ConfigError."""
-        asks = is_open and choosing.is_terminal() and not self.is_sure
-        if asks and self._owners is None:
+        can_ask = choosing.is_terminal() and not self.is_sure
+        units = units_at(self.file) if is_open and can_ask else None
+        if is_open and can_ask and units is None:
             return  # the check that follows says what is wrong with the images
-        if level := self._ask_level() if asks else self.level:
+        if level := self._ask_level(units) if units else self.level:
             save(self.file, with_level(YamlText.read(self.file), level))
-        if asks or self.is_sure:
+        if answer := self.answer or (self._ask_about_look_alikes() if can_ask else None):
+            save(self.file, with_answer(YamlText.read(self.file), answer))
+        if units or self.is_sure:
             self._settle_classes()
 
-    def _ask_level(self) -> Level:
+    def _ask_level(self, units: "SiteUnits") -> Level:
         choosing.echo("\nWhat may others learn from this site's images?", err=True)
         for level, sentence in WHAT_OTHERS_LEARN.items():
-            price = self._price() if level == "noise" else ""
+            price = _price(units) if level == "noise" else ""
             choosing.echo(f"  {level:<7}{sentence}{price}", err=True, indent=9 * " ")
         choosing.echo("No level hides that this site takes part, or when it answers.", err=True)
         if self.level:
@@ -51,38 +55,58 @@ class SiteChoices:
         usual = read_site_file(self.file).policy.level
         return click.prompt("Protection", usual, type=levels, err=True)
 
-    def _price(self) -> str:
-        from quorate.orchestrator.experiment.privacy_price import rough_cost  # noqa: PLC0415
+    def _ask_about_look_alikes(self) -> LookAlikeAnswer | None:
+        from quorate.workers.execution.site import read_site  # noqa: PLC0415
+        from quorate.workers.privacy.look_alike_question import must_look  # noqa: PLC0415
 
-        owners = self._owners
-        if not (owners and owners.classes):
-            return " It does not work with captions."
-        images = [owner.images for owner in owners.clients.values()]
-        patients = {group for own in images for group in own.groups if group}
-        alone = sum(len(own) - sum(map(bool, own.groups)) for own in images)
-        units = counted(len(patients) + alone, "patient" if owners.has_groups else "image")
-        points = rough_cost(len(patients) + alone, len(owners.classes))
-        return f" With {units} at each of three sites, the joint model loses roughly {points} points of accuracy."
+        units = units_at(self.file) if must_look(read_site(self.file)) else None
+        if not (units and (question := units.question)):
+            return None
+        ways = {
+            "group": f"Adopt the {counted(units.found_count, 'group')} found. Later images without a group stay out.",
+            "distinct": "Confirm that the pictures differ.",
+            "stop": "Remove the copies, or name the groups yourself.",
+        }
+        choosing.echo(f"\n{question.message[0].upper()}{question.message[1:]}.", err=True)
+        for word, sentence in ways.items():
+            choosing.echo(f"  {word:<10}{sentence}", err=True, indent=12 * " ")
+        answer: LookAlikeAnswer | Literal["stop"] = click.prompt("Answer", type=click.Choice(list(ways)), err=True)
+        if answer == "stop":
+            raise ConfigError("the site has not started", hint=question.hint)
+        return answer
 
     def _settle_classes(self) -> None:
         site = read_site_file(self.file)
-        if site.policy.level != "noise" or site.classes is not None or not (self._owners and self._owners.classes):
+        units = units_at(self.file) if site.policy.level == "noise" and site.classes is None else None
+        if not (units and not units.question and (names := units.proposed_classes())):
             return
-        found = self._owners.classes
-        choosing.echo(f"Class names leave without noise. This site has: {listed(found, len(found))}", err=True)
+        choosing.echo(f"Class names leave without noise. This site has: {listed(names, len(names))}", err=True)
+        if note := units.about_rare_classes():
+            choosing.echo(note, err=True)
         if self.is_sure or click.confirm("May these names leave?", default=None, err=True):
-            save(self.file, with_classes(YamlText.read(self.file), found))
-
-    @cached_property
-    def _owners(self) -> "Owners | None":
-        return owners_at(self.file)
+            save(self.file, with_classes(YamlText.read(self.file), names))
 
 
-def owners_at(file: Path) -> "Owners | None":
-    """Return the owners of the site with this file; None if its images cannot be read."""
-    from quorate.data.splitting.owners import read_owners  # noqa: PLC0415
+def units_at(file: Path) -> "SiteUnits | None":
+    """Return the units of the site with this file; None if its images cannot be read."""
     from quorate.workers.execution.site import read_site  # noqa: PLC0415
+    from quorate.workers.privacy.look_alike_question import SiteUnits  # noqa: PLC0415
 
     with suppress(ConfigError, DataError):
-        return read_owners(read_site(file).data, seed=0, cache=settings.read().cache, site="site")
+        return SiteUnits.read(read_site(file), settings.read().cache)
     return None
+
+
+def _price(units: "SiteUnits") -> str:
+    from quorate.orchestrator.experiment.privacy_price import rough_cost  # noqa: PLC0415
+
+    images = units.used
+    if not images.classes:
+        return " It does not work with captions."
+    alone = units.record.alone
+    count = len(set(images.groups) - {""}) + alone
+    points = rough_cost(count, len(images.classes))
+    return (
+        f" Here it protects each {units.unit}. With {counted(count, 'image' if alone else 'patient')} at each of three"
+        f" sites, the joint model loses roughly {points} points of accuracy."
+    )

@@ -110,7 +110,7 @@ def send(protection="noise"):
 
 def test_every_key_has_a_rule_for_demanding_less():
     assert POLICY_IS_WEAKER.keys() == Policy.model_fields.keys() == {key for key, *_ in POLICIES}
-    assert SiteData.model_fields.keys() - Demands.model_fields.keys() == {"data", "keep_days"}
+    assert SiteData.model_fields.keys() - Demands.model_fields.keys() == {"data", "keep_days", "look_alikes"}
     assert Enrolment.model_fields.keys() - KeyHolderDemand.model_fields.keys() == {"tokens"}
 
 

@@ -87,8 +87,10 @@ def test_join_says_it_before_the_invitation_is_used(monkeypatch, capsys):
 def test_a_full_screen_keeps_each_warning_about_the_budget(capsys, monkeypatch):
     monkeypatch.setenv("COLUMNS", "50")
     first, *_, last = sorted(Path("images").rglob("*.png"))
-    Image.open(first).save(last, compress_level=0)
-    write_table("{epsilon: 3, min_count: 50}", label=lambda n: str(n % 2), group=lambda n: f"p{n // 3}")
+    Image.open(first).point(lambda level: max(level - 1, 0)).save(last)
+    write_table(
+        "{epsilon: 3, min_count: 50}\nlook_alikes: distinct", label=lambda n: str(n % 2), group=lambda n: f"p{n // 3}"
+    )
     told = first_screen(capsys)
     assert "look alike in 1 set" in told and "epsilon 3 holds for single images" in told
     assert re.search(r"and \d+ more", told)

@@ -6,7 +6,7 @@ from quorate.schemas.disclosure import MOST_REVEALING, ExperimentJson, in_words,
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.objective import DEFAULT_METHODS
 from quorate.schemas.policy import Policy
-from quorate.schemas.privacy import NOISY_UPDATES, unit_word
+from quorate.schemas.privacy import NOISY_UPDATES
 
 SHOWS = "show whether an image was trained on, and its label, to anybody who has the sums and that image"
 
@@ -52,10 +52,10 @@ def of_updates(experiment: Experiment, sends: str) -> str:
     return NOISY_UPDATES if experiment.unit_privacy and not experiment.method_profile.private_form_of else sends
 
 
-def of_policy(policy: Policy, counts: Collection[int]) -> Iterator[str]:
-    """The sentences for any run that this policy allows. counts: the training images of each client."""
+def of_policy(policy: Policy, counts: Collection[int], unit: str) -> Iterator[str]:
+    """The sentences for any run that the policy allows. counts: each client's training images. unit: in words."""
     if policy.level == "noise":
-        yield f"this site's policy requires privacy per {unit_word(policy.unit)}, which limits what updates show"
+        yield f"this site's policy requires privacy per {unit}, which limits what updates show"
         return
     yield f"the updates of the default method, logistic, are sums: they {SHOWS}"
     if policy.methods is not None and DEFAULT_METHODS["single_label"] not in policy.methods:

@@ -10,6 +10,7 @@ from quorate.infra.disk.user_files import is_read_only, rewrite
 from quorate.infra.formats import yaml_files
 from quorate.infra.formats.yaml_edits import YamlText
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import LookAlikeAnswer
 from quorate.schemas.policy import Level, Policy
 from quorate.schemas.validation_errors import parse
 
@@ -41,6 +42,11 @@ def with_classes(file: YamlText, classes: Sequence[str]) -> YamlText:
     names = [json.dumps(name, ensure_ascii=False) for name in classes]
     line = f"classes: [{', '.join(names)}]"
     return file.with_entry(line if len(line) <= WIDTH else "\n  - ".join(["classes:", *names]))
+
+
+def with_answer(file: YamlText, answer: LookAlikeAnswer) -> YamlText:
+    """Return the text with this answer about pictures that look alike."""
+    return file.with_entry(f"look_alikes: {answer}")
 
 
 def save(path: Path, file: YamlText) -> None:

@@ -9,10 +9,11 @@ from quorate.schemas.disclosure import Kind, kinds
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.privacy import keeps_scores, unit_word
 from quorate.schemas.site_records import ApprovalRequest
+from quorate.workers.governance.unit_record import recorded_unit
 
 
-def summary(request: ApprovalRequest, site: SiteData) -> dict[str, str]:
-    """The lines by their headings. They may hold text of the coordinator."""
+def summary(request: ApprovalRequest, site: SiteData, unit: str = "") -> dict[str, str]:
+    """The lines by their headings. They may hold text of the coordinator. unit: that of the run here, in words."""
     experiment = request.experiment
     sends_images = bool(site.endpoints) and b"://" in canonical(experiment)
     keeps_model = experiment.is_protected or experiment.evaluate.all_images or experiment.objective == "captions"
@@ -24,19 +25,19 @@ def summary(request: ApprovalRequest, site: SiteData) -> dict[str, str]:
         "Asks you to": _task(experiment, site),
         "Would leave": ", ".join([*bare, *_sent(experiment, site)]) + ("" if sends_images else "; no images"),
         "Your level": site.policy.level,
-        "Protection": _protection(experiment, site) + exception,
+        "Protection": _protection(experiment, site, unit) + exception,
         "Risk": "a black box under `endpoints` may see your images" if sends_images else _risk(experiment, site),
     }
 
 
-def policy_rules(site: SiteData) -> str:
+def policy_rules(site: SiteData, unit: str = "") -> str:
     """The `policy_lines` in one line."""
-    return "; ".join(policy_lines(site))
+    return "; ".join(policy_lines(site, unit))
 
 
-def policy_lines(site: SiteData) -> list[str]:
-    """The policy, and what an enrolment adds to it."""
-    rules = site.policy.lines()
+def policy_lines(site: SiteData, unit: str = "") -> list[str]:
+    """The policy, and what an enrolment adds to it. unit: in words; by default the one on record."""
+    rules = site.policy.lines(unit or recorded_unit(site))
     if site.key_holder:
         rules.append(f"enrolled: only masked updates leave, for sums of {site.key_holder.threshold} or more")
     return rules
@@ -75,13 +76,13 @@ def _sent(experiment: Experiment, site: SiteData) -> list[str]:
     return [*updates, *names, "counts", *scores]
 
 
-def _protection(experiment: Experiment, site: SiteData) -> str:
+def _protection(experiment: Experiment, site: SiteData, unit: str) -> str:
     privacy, is_masked = experiment.privacy, experiment.secure_aggregation
     if experiment.evaluate.all_images:
         return "none: the coordinator sees your exact scores"
     if privacy:
         masks = "masks, and " if is_masked else ""
-        return f"{masks}noise (epsilon {privacy.epsilon:g} per {unit_word(privacy.unit)})"
+        return f"{masks}noise (epsilon {privacy.epsilon:g} per {unit or unit_word(privacy.unit)})"
     if not is_masked:
         return "none: the coordinator sees your updates"
     if not site.key_holder:

@@ -20,8 +20,8 @@ from typing import NamedTuple, Self
 import numpy as np
 
 from quorate.data.image_contents import with_contents
-from quorate.data.image_copies import with_copies
 from quorate.data.images import Images
+from quorate.data.look_alikes import with_look_alikes
 from quorate.data.path_list import PathList
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.splitting.private_units import private_units
@@ -29,6 +29,7 @@ from quorate.infra.terminal.formatting import counted, path_text
 from quorate.learning.privacy.accounting import cost_of, epsilon_of
 from quorate.schemas.advice import Command, Flag, Wording, advise
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.policy import Policy
 
 LISTS_THEM = Wording(advise("; `{}` lists them", Command("check", "FILE", Flag("verbose"))), datasets="")
 
@@ -48,6 +49,11 @@ class Promise:
         if (privacy := experiment.unit_privacy) is None:
             return None
         return cls(privacy.epsilon, privacy.delta, privacy.unit, bool(experiment.secure_aggregation))
+
+    @classmethod
+    def of_policy(cls, policy: Policy) -> Self | None:
+        """Return None for a site without a budget, which is one below the level `noise`."""
+        return cls(policy.epsilon, policy.delta, policy.unit) if policy.epsilon else None
 
     def norms(self, owners: Iterable[str]) -> float:
         """Return how many clipping norms some units are worth together. owners: that of each unit."""
@@ -79,7 +85,7 @@ class WeakUnits:
 
     def warnings(self, *, at_site: bool = False) -> list[str]:
         """Return the warnings, each with its cure."""
-        return [*self.of_copies(), *self._of_patients(at_site=at_site), *self._of_joined_patients()]
+        return [*self.of_copies(), *self._of_patients(at_site=at_site)]
 
     def of_copies(self) -> Iterator[str]:
         """Yield a warning if several owners have identical files, and one if files of several units look alike."""
@@ -125,18 +131,6 @@ class WeakUnits:
             f"{len(largest):,} images ({cure})"
         )
 
-    def _of_joined_patients(self) -> Iterator[str]:
-        """One blank picture can make a single unit of all patients, from which a model learns next to nothing."""
-        patients = defaultdict[tuple[str, str], set[str]](set)
-        for name, owner in self.owners.clients.items():
-            for unit, group in zip(self._units_of(owner), owner.images.groups, strict=False):
-                patients[name, unit].update(filter(None, [group]))
-        if self.promise.unit != "image" and (most := max(map(len, patients.values()), default=0)) > 1:
-            yield (
-                f"up to {most:,} patients or other groups have identical files, so they count as one in the training "
-                "(keep each file in one group)"
-            )
-
     def _units_of(self, owner: Owner) -> list[str]:
         return list(map(str, private_units(owner.images, by_patient=self.promise.unit != "image")))
 
@@ -157,7 +151,7 @@ class WeakUnits:
     @cached_property
     def _look_alikes(self) -> list[list[_File]]:
         """The sets of files that look alike, unless identical files are in all of a set's units."""
-        images = with_copies(self._images, self.cache) if self.cache else self._images
+        images = with_look_alikes(self._images, self.cache) if self.cache else self._images
         known = {file: _units(files) for files in self._copies for file in files[:1]}
         sets = self._sets(images.copies) if images.copies else []
         return [files for files in sets if _units(files) not in (known[file] for file in files if file in known)]
@@ -182,7 +176,9 @@ class WeakUnits:
         paths = PathList(*(images.paths for images in own))
         contents = tuple(content for images in own for content in images.contents)
         copies = tuple(key for images in own for key in images.copies)
-        return with_contents(Images(paths, np.zeros(len(paths), np.int64), (), (), contents=contents, copies=copies))
+        labels = np.array([label for images in own for label in images.labels], np.int64)
+        groups = tuple(group for images in own for group in images.groups or [""] * len(images))
+        return with_contents(Images(paths, labels, (), (), groups=groups, contents=contents, copies=copies))
 
     def _norms(self, files: Iterable[_File]) -> float:
         return self.promise.norms(owner for owner, _ in _units(files))

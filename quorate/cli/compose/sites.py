@@ -10,13 +10,14 @@ import click
 
 from quorate.cli.compose import proposal
 from quorate.cli.keys import folder_and_users, operator_settings
-from quorate.cli.site_choices import owners_at
+from quorate.cli.site_choices import units_at
 from quorate.infra import logs, settings
 from quorate.infra.disk.file_status import exists
 from quorate.infra.disk.files import write_whole
 from quorate.infra.formats.yaml_edits import YamlText
+from quorate.schemas.experiment import LookAlikeAnswer
 from quorate.schemas.policy import Level
-from quorate.workers.governance.site_edits import save, with_classes
+from quorate.workers.governance.site_edits import save, with_answer, with_classes
 from quorate.workers.governance.site_file import SITE_FILE
 
 INVITATION = "site.invitation"
@@ -37,7 +38,10 @@ def invite(sites: Sequence[str], folders: Path) -> None:
             write_whole(folders / site / INVITATION, invitation.read_bytes())
 
 
-def join(invitation: Path, images: Path, host_folder: str, options: str, level: Level | None = None) -> NoReturn:
+def join(
+    invitation: Path, images: Path, host_folder: str, options: str, level: Level | None = None,
+    *, answer: LookAlikeAnswer | None = None,
+) -> NoReturn:  # fmt: skip
     """Become `quorate join` when invited. Another folder or other options replace the `data` of site.yaml."""
     read_as = f"{host_folder}\n{options}".encode()
     proposal.require_readable(images, host_folder)
@@ -46,6 +50,8 @@ def join(invitation: Path, images: Path, host_folder: str, options: str, level: 
             YamlText.read(SITE_FILE).main_keys()  # raises for broken YAML, or the site would start without its policy
         proposal.init(str(images), "--site", *proposal.words_of(options))
         write_whole(READ_AS, read_as)
+    if answer:
+        save(SITE_FILE, with_answer(YamlText.read(SITE_FILE), answer))
     _list_classes()
     while not exists(invitation):
         time.sleep(POLL_S)
@@ -56,8 +62,8 @@ def join(invitation: Path, images: Path, host_folder: str, options: str, level: 
 
 def _list_classes() -> None:
     """The user has all owners' folders, and was shown their classes. A site asks before it names a new one."""
-    if (owners := owners_at(SITE_FILE)) and owners.classes:
-        save(SITE_FILE, with_classes(YamlText.read(SITE_FILE), owners.classes))
+    if (units := units_at(SITE_FILE)) and not units.question and (names := units.proposed_classes()):
+        save(SITE_FILE, with_classes(YamlText.read(SITE_FILE), names))
 
 
 def share_model(experiment: Path) -> None:

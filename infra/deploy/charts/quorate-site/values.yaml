@@ -27,8 +27,9 @@ enrolmentSecret: ""
 # An upgrade fails if it leaves out a key of `policy` or the `enrolmentSecret`, unless you list that, such as [epsilon].
 giveUp: []
 
-# Other keys of site.yaml: classes, keep_days, plugins, endpoints and share_domains. With `noise`, the site names only
-# the `classes` that you list here. With `data`, the site does not call `quorate init`; the claim is at /images.
+# Other keys of site.yaml: classes, look_alikes, keep_days, plugins, endpoints and share_domains. With `noise`, the site
+# names only the `classes` that you list here. Set `look_alikes` to group or distinct if its log asks about pictures
+# that look like copies. With `data`, the site does not call `quorate init`; the claim is at /images.
 siteYaml: {}
 
 # The claim for the credentials, the ledger, the models and the cache. `helm uninstall` keeps it, and a new release of
