@@ -218,7 +218,7 @@ VISITOR_COUNTS = Disclosure(
 )
 NOISY_COUNTS = Disclosure(
     "noisy counts of the last model's and zero-shot's right and wrong answers, which epsilon covers",
-    {"ClientResult": "noisy_counts", "NoisyCounts": "outcomes classes noise"},
+    {"ClientResult": "noisy_counts", "NoisyCounts": "outcomes classes noise is_balanced"},
     kind=Kind.NOISY,
     when="with `evaluate.noisy_scores`, except of a personal model without noise; "
     "per class unless the policy has `per_class: false` or a `min_count`",

@@ -55,14 +55,18 @@ def expected_price(experiment: Experiment, owners: Owners | None = None) -> str:
 
 
 def private_data_warnings(experiment: Experiment, owners: Owners) -> Iterator[str]:
-    """Yield a warning of rare classes."""
+    """Yield a warning of rare classes, unless the run will balance them."""
     if not experiment.unit_privacy:
         return
     images = [owner.images for owner in owners.clients.values()]
     sizes = Counter(own.classes[label] for own in images for label in own.labels)
     rare = [name for name, size in sizes.items() if size < RARE * max(sizes.values())]
-    if rare and experiment.method.params.get("class_weight") != "balanced":
-        yield f"the noise may wipe out rare classes: {listed(rare)} (set method.params.class_weight: balanced)"
+    if rare and not _balances(experiment):
+        yield f"the noise may wipe out rare classes: {listed(rare)} (use method logistic without class_weight)"
+
+
+def _balances(experiment: Experiment) -> bool:
+    return bool(experiment.method_profile.private_form_of) and experiment.method.params.get("class_weight") != "none"
 
 
 def _training_units(owners: Owners, unit: str) -> int:

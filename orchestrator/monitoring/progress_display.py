@@ -28,7 +28,7 @@ from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import DeliveredEvent, DescribedEvent
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.from_events.headline import headline_at
+from quorate.schemas.from_events.headline import plain_headline_at
 from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.from_events.short_names import short_names, shortened
 from quorate.schemas.from_events.totals import Totals
@@ -81,7 +81,7 @@ class ScoreLines:
         if version in self.shown or not tested or any(accuracies.get(client) is None for client in tested):
             return
         # Version 0 is a new adapter, which may be a little less accurate than CLIP without it.
-        zero_shot = None if self.shown else headline_at(self.evaluations, version, within_owners=True).zero_shot
+        zero_shot = None if self.shown else plain_headline_at(self.evaluations, version, within_owners=True).zero_shot
         compared = "" if zero_shot is None else f"; zero-shot {percent(zero_shot)}"
         self.shown.add(version)
         yield from (line + compared for line in self._line(version))
@@ -97,7 +97,8 @@ class ScoreLines:
         """Yield the line of the last version, whose scores come ahead of the verdict."""
         if facts.mean is not None and version not in self.shown:
             self.shown.add(version)
-            yield f"{facts.measure} {_figures(facts.headline, facts.worst, facts.left_out)}"
+            measure = facts.headline.name if facts.headline.is_balanced else facts.measure
+            yield f"{measure} {_figures(facts.headline, facts.worst, facts.left_out)}"
 
     def status(self) -> str:
         """Return the newest scores, for the panel."""

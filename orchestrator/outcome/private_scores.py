@@ -18,6 +18,7 @@ MEANING = (
 UNKNOWN = "unknown"
 ASK_SITES = advise("before you use it, ask each site what `{}` shows there", Command("runs"))
 BALANCE = "a rare class needs method.params.class_weight: balanced, or more images"
+MORE_IMAGES = "the classes were balanced, so only more images can help"
 
 
 def interval(share: NoisyShare) -> str:
@@ -66,7 +67,8 @@ def _against_zero_shot(scores: NoisyScores, difference: float) -> str:
 def _classes(scores: NoisyScores) -> Iterator[str]:
     if lost := scores.lost:
         named = listed([f"{name} ({interval(scores.recall[name])} found)" for name in lost], MOST_NAMED)
-        yield f"the model has largely or wholly lost {counted(len(lost), 'class')}: {named}; {BALANCE}"
+        cure = MORE_IMAGES if scores.is_balanced else BALANCE
+        yield f"the model has largely or wholly lost {counted(len(lost), 'class')}: {named}; {cure}"
     if unclear := [name for name in scores.unproven if name not in lost]:
         yield f"the model may have lost {listed(unclear, MOST_NAMED)}: there are too few test images to tell"
     if scores.without_classes:
@@ -77,7 +79,8 @@ def _exact_classes(report: Report, *, has_cure: bool) -> Iterator[str]:
     if not report.classes:
         yield "the noise can wipe out a rare class, and this run has checked none (set evaluate.per_class: true)"
     weak = [f"{c.name} ({percent(c.recall)} found)" for c in report.classes if is_weak(c)]
+    cure = MORE_IMAGES if report.headline.is_balanced else BALANCE
     if weak:
-        yield f"the noise may have wiped out {listed(weak, MOST_NAMED)}" + (f"; {BALANCE}" if has_cure else "")
+        yield f"the noise may have wiped out {listed(weak, MOST_NAMED)}" + (f"; {cure}" if has_cure else "")
     if untested := [c.name for c in report.classes if not c.images]:
         yield f"the noise can wipe out a rare class, and no test image checks {listed(untested, MOST_NAMED)}"

@@ -34,7 +34,7 @@ def point(report: Report, later: Attachment | None) -> Iterator[Point]:
     weak = [f"The model is right least often on {listed(found)}."] if found else []
     if sum(images for images, _ in tested.values()) == headline.images:
         name = max(tested, key=lambda name: tested[name][0])
-        share = percent(tested[name][0] / headline.images)
+        share = percent(1 / len(tested) if headline.is_balanced else tested[name][0] / headline.images)
         more = " ".join([*weak, f"These figures are of {test}."])
         yield Point("Classes:", f"Always answering the most common one ({name}) gives {share}.", more)
     else:

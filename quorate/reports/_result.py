@@ -70,7 +70,7 @@ def remarks(report: Report, method: str = "") -> Iterator[str]:
 
 def _has(headline: Headline) -> str:
     """What follows "the model has"."""
-    return f"{'an' if headline.measure == 'accuracy' else 'a'} {headline.name} of {headline}"
+    return f"{'an' if headline.name == 'accuracy' else 'a'} {headline.name} of {headline}"
 
 
 def _own_score(report: Report, method: str) -> str:

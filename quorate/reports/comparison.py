@@ -27,7 +27,7 @@ from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events._image_sets import ImageSet
 from quorate.schemas.from_events.comparison import ComparedRun, Comparison, Difference, SeedGroup
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.from_events.headline import headline_at
+from quorate.schemas.from_events.headline import plain_headline_at
 from quorate.schemas.from_events.measure import measured
 from quorate.schemas.from_events.overall import noisy_scores_at
 from quorate.schemas.from_events.retrieval import retrieval_at
@@ -125,7 +125,7 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
     except ValidationError:
         raise ConfigError(f"run {name} was made by another version of quorate and cannot be compared") from None
     closes = [e for e in events if e.event == "closed"]
-    headline = headline_at(totals.evaluations, totals.version)
+    headline = plain_headline_at(totals.evaluations, totals.version)
     line = ComparedRun(
         run=name,
         group="",
@@ -167,7 +167,7 @@ def _remarks(events: Sequence[Event], totals: Totals, measure: Measure, headline
     yield from absences.sentences(absences.find(events, known, version) if totals.finished else ())
     yield from reviews.warning(reviews.review_at(known, version), measure)
     if noisy := noisy_scores_at(known, version):
-        yield f"the accuracy is {private_scores.figure(noisy.accuracy)}, from noisy counts"
+        yield f"the {noisy.name} is {private_scores.figure(noisy.accuracy)}, from noisy counts"
     elif headline.unstated not in (None, "untested"):
         yield f"the {headline.name} is {headline}"
 

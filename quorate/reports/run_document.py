@@ -278,7 +278,7 @@ def _private(report: Report, room: Room) -> Section:
     if (scores := report.noisy_scores) is None:
         return Section(key, title, sentences)
     weakest = sorted(scores.recall.items(), key=lambda item: item[1].high)[: room.rows]
-    shares = [("accuracy", scores.accuracy), ("zero-shot", scores.zero_shot)]
+    shares = [(scores.name, scores.accuracy), ("zero-shot", scores.zero_shot)]
     shares += [(f"recall of {name}", share) for name, share in weakest]
     rows = [(name, private_scores.figure(share)) for name, share in shares if share]
     table = Rows("from noisy counts", ("score", "with its 95 % interval"), rows)

@@ -91,6 +91,7 @@ def _score_cells(row: Row) -> tuple[str, str]:
         return "–", "–"
     version = "" if row.scored_version is None else f"v{row.scored_version}: "
     measure = "" if headline.measure == "accuracy" else f"{headline.measure} "
+    measure = "balanced " if headline.is_balanced else measure
     mark = "*" if row.is_partial else ""
     images = f"{'about ' if headline.is_noisy else ''}{headline.images:,}"
     return f"{version}{measure}{mark}{headline.cell}", images

@@ -7,7 +7,7 @@ from statistics import fmean
 
 from quorate.schemas.base import Frozen
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.from_events.headline import headline_at
+from quorate.schemas.from_events.headline import plain_headline_at
 from quorate.schemas.from_events.measure import measure_at, scores_in
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.headline import Headline, Measure
@@ -42,7 +42,7 @@ def scores_of(evaluations: Evaluations, version: int) -> VersionScores | None:
     return VersionScores(
         version=version,
         measure=measure,
-        headline=headline_at(evaluations, version, within_owners=True),
+        headline=plain_headline_at(evaluations, version, within_owners=True),
         owners=owners,
         left_out=evaluations.left_out(version),
     )

@@ -1,6 +1,6 @@
-"""The two solvers that `clipped_logistic` had in formats up to 11. Their heads still predict."""
+"""The earlier solvers of `clipped_logistic`. Two of formats up to 11 are gone, but their heads still predict."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from quorate.schemas.migrations.messages import without
@@ -9,6 +9,16 @@ EARLIER_SOLVER = "an earlier solver of clipped_logistic"
 
 _MARKS = ("solver.centring", "solver.parts")
 """A tensor of each of them. No other method has these."""
+
+_OFF = ("solver.is_cautious", "solver.has_rare_class")
+"""The tensors that a stored model may lack. With zeros in their place, its run goes on as it began."""
+
+
+def model(tensors: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a stored model with all tensors of today's solver."""
+    if "solver.done" not in tensors:
+        return dict(tensors)
+    return {name: 0 * tensors["solver.done"] for name in _OFF} | dict(tensors)
 
 
 def params(values: Any) -> Any:

@@ -24,6 +24,10 @@ REASONS: dict[Unstated, str] = {
 }
 
 NAMES: dict[Measure, str] = {"accuracy": "accuracy", "AUC": "mean AUC", "recall": "mean recall"}
+BALANCED = "balanced accuracy"
+
+RARE_CLASS = "has_rare_class"
+"""The metric of an owner whose private model has found a rare class in its noisy counts."""
 
 VALIDATION_SCORES = {"auc": "validation_auc", "recall": "validation_recall", "accuracy": "validation"}
 """An owner's metrics for these measures on its validation images. The first that is known picks the best version."""
@@ -45,6 +49,11 @@ class Headline(Frozen):
     is_noisy: bool = Field(
         default=False, description="all figures come from noisy counts, in which a private group counts once"
     )
+    is_balanced: bool = Field(
+        default=False,
+        exclude_if=operator.not_,
+        description="the accuracies are means of the classes' recalls, because noisy counts show a rare class",
+    )
     noise: float = Field(
         default=0.0, ge=0, exclude_if=operator.not_, description="variance of the noisy count of right answers"
     )
@@ -58,7 +67,7 @@ class Headline(Frozen):
     @property
     def name(self) -> str:
         """What texts call the measure."""
-        return NAMES[self.measure]
+        return BALANCED if self.is_balanced else NAMES[self.measure]
 
     @property
     def reason(self) -> str:

@@ -55,7 +55,7 @@ def more_labels(headline: Headline, *, is_cross_validated: bool = False) -> More
     is_cross_validated: folds stop testing when there are test images, so the images so far do not count.
     """
     score = _UNKNOWN if headline.unstated == "noise" else headline.score
-    if score is None or headline.measure == "recall" or (score.high - score.low) / 2 <= MARGIN:
+    if score is None or headline.measure == "recall" or headline.is_balanced or (score.high - score.low) / 2 <= MARGIN:
         return None
     share = min(max(0.5, (score.value + score.low) / 2), (score.value + score.high) / 2)
     of_one = share * (1 - share)

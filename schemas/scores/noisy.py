@@ -2,12 +2,14 @@
 
 import operator
 from collections.abc import Mapping, Sequence
-from math import fsum, sqrt
+from math import fsum, hypot, sqrt
+from statistics import fmean
 from typing import Annotated, Self
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from quorate.schemas.base import Frozen, Label, Name
+from quorate.schemas.scores.headline import BALANCED
 from quorate.schemas.scores.intervals import Estimate
 
 Z = 1.96
@@ -23,6 +25,7 @@ WIDEST = 0.8
 """A share with a wider interval says nothing, and is not shown."""
 
 NoisyCount = Annotated[float, Field(ge=-1e12, le=1e12)]
+Outcomes = tuple[NoisyCount, NoisyCount, NoisyCount, NoisyCount] | tuple[NoisyCount, NoisyCount]
 
 
 class NoisyCounts(Frozen):
@@ -32,11 +35,26 @@ class NoisyCounts(Frozen):
     zero-shot, how often the model is wrong and right.
     classes: for each class of the run, the wrong and the right answers; empty if the policy withholds them.
     noise: the standard deviation of each count's noise.
+    is_balanced: the model has a rare class. Each class then has all the outcomes, and `outcomes` are their sums, whose
+    noise is `noise`.
     """
 
-    outcomes: tuple[NoisyCount, NoisyCount, NoisyCount, NoisyCount] | tuple[NoisyCount, NoisyCount]
-    classes: tuple[tuple[NoisyCount, NoisyCount], ...] = ()
+    outcomes: Outcomes
+    classes: tuple[Outcomes, ...] = ()
     noise: float = Field(gt=0, le=1e9)
+    is_balanced: bool = Field(default=False, exclude_if=operator.not_)
+
+    @model_validator(mode="after")
+    def _check_classes(self) -> Self:
+        width = len(self.outcomes) if self.is_balanced else 2
+        if any(len(counts) != width for counts in self.classes):
+            raise ValueError(f"each class needs {width} counts")
+        return self
+
+    def of_class(self, place: int) -> "NoisyCounts":
+        """Return the counts of one class."""
+        sums = len(self.classes) if self.is_balanced else 1
+        return NoisyCounts(outcomes=self.classes[place], noise=self.noise / sqrt(sums))
 
 
 class NoisyShare(Estimate):
@@ -55,10 +73,22 @@ class NoisyShare(Estimate):
         fitting = [value, *filter(fits, (step / STEPS for step in range(STEPS + 1)))]
         return cls(value=value, low=max(0, min(fitting) - 1 / STEPS), high=min(1, max(fitting) + 1 / STEPS))
 
+    @classmethod
+    def mean(cls, shares: Sequence[Self]) -> Self:
+        """Return the mean of independent shares, with the interval of Zou and Donner (Stat. Med. 27, 2008)."""
+        value = fmean(share.value for share in shares)
+        below = hypot(*(share.value - share.low for share in shares)) / len(shares)
+        above = hypot(*(share.high - share.value for share in shares)) / len(shares)
+        return cls(value=value, low=max(0, value - below), high=min(1, value + above))
+
     @property
     def is_telling(self) -> bool:
         """Whether the interval is narrow enough to show."""
         return self.high - self.low <= WIDEST
+
+
+Scores = tuple[NoisyShare, NoisyShare | None, float]
+"""The accuracy, that of zero-shot and the margin, as in `NoisyScores`."""
 
 
 class NoisyScores(Frozen):
@@ -71,20 +101,30 @@ class NoisyScores(Frozen):
     recall: dict[Label, NoisyShare] = Field({}, exclude_if=operator.not_, description="of each class")
     guessing: float | None = Field(None, exclude_if=operator.not_, description="1 / classes, in place of `zero_shot`")
     without_classes: tuple[Name, ...] = Field((), exclude_if=operator.not_, description="sites that `recall` lacks")
+    is_balanced: bool = Field(
+        default=False, exclude_if=operator.not_, description="the accuracies are means of the classes' recalls"
+    )
 
     @classmethod
     def of(cls, counts: Mapping[str, NoisyCounts], classes: Sequence[str]) -> Self:
-        """Add up the counts of one site or more."""
-        sites = list(counts.values())
-        has_zero_shot = all(len(site.outcomes) == 4 for site in sites)
-        accuracy, zero_shot, margin = _with_zero_shot(sites) if has_zero_shot else _without_zero_shot(sites)
+        """Add up the counts of one site or more. Without classes, the accuracies are never balanced."""
         by_class = {name: site for name, site in counts.items() if len(site.classes) == len(classes)}
+        of_classes = [
+            _scores([site.of_class(k) for site in by_class.values()]) for k in range(len(classes)) if by_class
+        ]
+        is_balanced = bool(of_classes) and all(site.is_balanced for site in by_class.values())
+        accuracy, zero_shot, margin = _balanced(of_classes) if is_balanced else _scores(list(counts.values()))
         return cls(
             sites=tuple(sorted(counts)), accuracy=accuracy, zero_shot=zero_shot, margin=margin,
-            recall={name: _recall(list(by_class.values()), place) for place, name in enumerate(classes) if by_class},
-            guessing=1 / len(classes) if classes and not has_zero_shot else None,
-            without_classes=tuple(sorted(counts.keys() - by_class.keys())),
+            recall={name: recall for name, (recall, _, _) in zip(classes, of_classes, strict=False)},
+            guessing=1 / len(classes) if classes and not zero_shot else None,
+            without_classes=tuple(sorted(counts.keys() - by_class.keys())), is_balanced=is_balanced,
         )  # fmt: skip
+
+    @property
+    def name(self) -> str:
+        """What texts call `accuracy`."""
+        return BALANCED if self.is_balanced else "accuracy"
 
     @property
     def gain(self) -> float | None:
@@ -108,7 +148,19 @@ class NoisyScores(Frozen):
         return [name for name, r in self.recall.items() if r.high < (1 / 2 if r.low <= HARDLY_EVER else RARELY)]
 
 
-def _with_zero_shot(sites: Sequence[NoisyCounts]) -> tuple[NoisyShare, NoisyShare | None, float]:
+def _scores(sites: Sequence[NoisyCounts]) -> Scores:
+    has_zero_shot = all(len(site.outcomes) == 4 for site in sites)
+    return _with_zero_shot(sites) if has_zero_shot else _without_zero_shot(sites)
+
+
+def _balanced(classes: Sequence[Scores]) -> Scores:
+    """A class whose count is lost in the noise has a huge margin, but two gains in recall differ by at most 2."""
+    recalls, zero_shot, margins = zip(*classes, strict=True)
+    margin = hypot(*(min(own, 2.0) for own in margins)) / len(classes)
+    return NoisyShare.mean(recalls), NoisyShare.mean(zero_shot) if all(zero_shot) else None, margin
+
+
+def _with_zero_shot(sites: Sequence[NoisyCounts]) -> Scores:
     neither, lost, gained, both = map(fsum, zip(*(site.outcomes for site in sites), strict=True))
     variance = fsum(site.noise**2 for site in sites)
     accuracy = NoisyShare.of(gained + both, neither + lost, 2 * variance)
@@ -117,14 +169,9 @@ def _with_zero_shot(sites: Sequence[NoisyCounts]) -> tuple[NoisyShare, NoisyShar
     return accuracy, zero_shot, Z * sqrt(max(1.0, gained + lost) + of_noise) / max(1.0, neither + lost + gained + both)
 
 
-def _without_zero_shot(sites: Sequence[NoisyCounts]) -> tuple[NoisyShare, NoisyShare | None, float]:
+def _without_zero_shot(sites: Sequence[NoisyCounts]) -> Scores:
     """The first half of any site's outcomes are the model's wrong answers."""
     wrong = fsum(count for site in sites for count in site.outcomes[: len(site.outcomes) // 2])
     right = fsum(count for site in sites for count in site.outcomes[len(site.outcomes) // 2 :])
     accuracy = NoisyShare.of(right, wrong, fsum(site.noise**2 * len(site.outcomes) / 2 for site in sites))
     return accuracy, None, (accuracy.high - accuracy.low) / 2
-
-
-def _recall(sites: Sequence[NoisyCounts], place: int) -> NoisyShare:
-    wrong, right = map(fsum, zip(*(site.classes[place] for site in sites), strict=True))
-    return NoisyShare.of(right, wrong, fsum(site.noise**2 for site in sites))

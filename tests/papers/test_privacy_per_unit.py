@@ -59,6 +59,7 @@ def test_an_image_that_is_not_finite_adds_nothing() -> None:
 def test_a_unit_moves_an_update_by_at_most_1_whatever_the_model(done: int, centre: float, size: int) -> None:
     model = METHOD.init(OF).tensors[ALL]
     model |= {"solver.done": torch.tensor([float(done)]), "solver.centre": model["solver.centre"] + centre}
+    model["solver.shares"] += 0.5  # as if the classes had been counted
     others = examples(OF, 30, 0)
     canary = Examples(1e6 * OF.texts[:1].expand(size, -1), torch.ones(size, dtype=torch.int64))  # wrongly labelled
 

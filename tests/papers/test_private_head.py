@@ -8,16 +8,18 @@ import torch
 from torch.nn import functional
 
 from quorate.compute.tensors import flatten, generator, omit
-from quorate.learning.method import NOISE, SOLVER, Client, Examples, Sum
+from quorate.learning.method import NOISE, SOLVER, Client, Examples, State, Sum
 from quorate.learning.methods.clipped_logistic import ClippedLogistic
 from quorate.learning.objectives import log_odds
 from quorate.learning.privacy.centring import ALONG, ONE, Centre
+from quorate.learning.privacy.private_head import has_rare_class
 from quorate.learning.privacy.units import clipped_sum
 from quorate.learning.setting import Setting
 from quorate.schemas.errors import Refused
 from quorate.schemas.objective import ABSENT, UNKNOWN
 from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores
 from quorate.workers.privacy.noisy_counts import ExactCounts
+from quorate.workers.scoring.owner_scores import Scored
 from tests.support.toys import experiment
 
 WIDTH, ROUNDS = 8, 20
@@ -143,12 +145,77 @@ def test_an_earlier_model_is_kept_while_the_centre_is_found():
     assert min(right(method.restore(later, "all", model), own).mean() for model in models) > 0.95
 
 
-def test_balanced_classes_find_a_rare_one():
-    own, recall = examples(part=0, every=20, gap=0.15), {}
-    for weight in "none", "balanced":
+def test_balanced_classes_find_a_rare_one_also_by_default():
+    own, recall, is_flagged = examples(part=0, every=20, gap=0.15), {}, {}
+    for weight in "none", "balanced", None:
         method, models = trained(own, 6.0, class_weight=weight)
         recall[weight] = right(method.restore(SETTING, "all", models[-1]), own)[own.y == 1].mean()
-    assert recall["none"] < 0.3 and recall["balanced"] > 0.6
+        is_flagged[weight] = has_rare_class(models[-1])
+    assert recall["none"] < 0.3 and recall["balanced"] > 0.6 and recall[None] > 0.6
+    assert is_flagged == {"none": False, "balanced": True, None: True}
+
+
+@pytest.mark.parametrize(("every", "images"), [(2, 600), (4, 600), (20, 40)], ids=["even", "uneven", "unclear"])
+def test_only_a_clearly_rare_class_is_balanced_unless_that_is_asked(every, images):
+    own = examples(part=0, every=every).select(torch.arange(images))
+    (_, plain), (_, asked) = (trained(own, 6.0, class_weight=weight) for weight in (None, "balanced"))
+    assert not plain[-1]["solver.is_balanced"] and asked[-1]["solver.is_balanced"]
+    assert not has_rare_class(plain[-1]) and not has_rare_class(asked[-1])
+
+
+def test_the_default_counts_no_class_without_noise_and_even_classes_only_once():
+    own, exact = examples(part=0), replace(SETTING, experiment=MADE.model_copy(update={"privacy": None}))
+    for of, counted in (SETTING, [True, False]), (exact, [False, False]):
+        method, models = trained(own, 4.0, of=of)
+        updates = [method.train(Client("a", 0, of, model, own, own)) for model in models[:2]]
+        assert [bool(update.tensors["classes"].any()) for update in updates] == counted
+
+
+def test_a_class_whose_owner_comes_after_the_counting_does_not_swamp_the_others():
+    own = examples(part=0, gap=0.15)
+    early, late = (own.select((own.y == label).nonzero()[:, 0]) for label in (0, 1))
+    method, models = trained(own, 4.0, members=lambda base: [(early, 0), *[(late, 0)] * (base >= 4)])
+    assert right(method.restore(SETTING, "all", models[-1]), early).mean() > 0.5
+
+
+def known_classes():
+    """Eight classes, of which zero-shot gets most images right. The first images are for training."""
+    y = torch.arange(2000) % 8
+    texts = torch.eye(128)[:8]
+    x = 1 + 0.5 * torch.randn(2000, 128, generator=generator(0)) + 1.3 * texts[y]
+    return Setting(MADE, tuple("abcdefgh"), texts, 50.0, 128, ""), Examples(functional.normalize(x, dim=1), y)
+
+
+@pytest.mark.parametrize("images", [8, 32, 64, 96])
+def test_a_head_with_few_units_stays_near_zero_shot(images):
+    of, own = known_classes()
+    method, models = trained(own.select(torch.arange(images)), 4.65, of=of)
+    new = own.select(torch.arange(512, 2000))
+    before, after = (right(method.restore(of, "all", model), new).mean() for model in (models[0], models[-1]))
+    assert before > 0.75 and after > before - 0.02
+
+
+def test_a_head_without_a_text_tower_has_no_zero_shot_to_stay_near():
+    own = examples(part=0, gap=3).select(torch.arange(30))
+    of = replace(SETTING, texts=0 * SETTING.texts, has_text=False)
+    method, models = trained(own, 4.0, of=of)
+    assert right(method.restore(of, "all", models[-1]), own).mean() > 0.9
+
+
+@pytest.mark.parametrize("version", [0, 2, 10])
+def test_a_stored_model_goes_on_without_caution_and_without_balance(version):
+    own = examples(part=0, every=20).select(torch.arange(30))
+    method, models = trained(own, 4.0, start={"solver.is_cautious": torch.zeros(1)}, class_weight="none")
+    stored = omit(omit(models[version], "solver.is_cautious"), "solver.has_rare_class")
+    today = ClippedLogistic(ClippedLogistic.Params())
+
+    def next_model(of, model):
+        sums = of.train(Client("a", version, SETTING, model, own, own)).tensors | {NOISE: torch.tensor(4.0)}
+        return of.merge(State({"all": model}), {"all": sums}, 1).tensors["all"]
+
+    expected, found = next_model(method, models[version]), next_model(today, stored)
+    assert all(torch.equal(found[name], t) for name, t in expected.items())
+    assert version < 4 or not torch.equal(found["weight"], stored["weight"])
 
 
 @pytest.mark.parametrize("size", [1, 30])
@@ -162,7 +229,8 @@ def test_no_unit_moves_a_sum_by_more_than_1_whatever_the_model(size, of):
         client = Client("a", 0, of, model, some, some, groups=groups if size > 1 else None)
         return flatten(method.train(client).tensors)
 
-    names = ("solver.centre", "solver.doubt", "solver.shares", "solver.is_balanced", "solver.has_labels", "bias")
+    of_solver = ("centre", "doubt", "shares", "is_balanced", "has_labels", "has_rare_class")
+    names = (*(SOLVER + name for name in of_solver), "bias")
     changes = [{name: torch.full_like(models[0][name], value)} for name in names for value in (0, -50, torch.nan)]
     for model in models[0], models[3], models[4]:
         moves = [(update(model | more, 0) - update(model | more, size)).norm() for more in [{}, *changes]]
@@ -183,6 +251,49 @@ def test_the_intervals_cover_the_images_and_the_noise(images, noise):
         found = NoisyScores.of({"a": NoisyCounts(outcomes=tuple(cells), noise=noise)}, ())
         covered.append((found.accuracy.low <= 0.8 <= found.accuracy.high, abs(found.gain - 0.25) <= found.margin))
     assert all(0.92 <= share < 0.999 for share in np.mean(covered, axis=0))
+
+
+def answers(right, y):
+    """Those of a model that is right on some images of two classes."""
+    return Scored(functional.one_hot(torch.where(right, y, 1 - y), 2).float(), y)
+
+
+def test_balanced_counts_are_one_table_to_which_an_image_adds_1():
+    y = (torch.arange(100) < 10).long()
+    model, zero_shot = answers(torch.arange(100) < 70, y), answers(y == 0, y)
+    exact = ExactCounts.of(replace(model, has_rare_class=True), zero_shot, torch.ones(100).double(), 2)
+    sent = exact.noised(1e-3, per_class=True)
+    assert np.round(sent.classes).tolist() == [[0, 30, 0, 60], [0, 0, 10, 0]]
+    assert sent.outcomes == pytest.approx(np.sum(sent.classes, axis=0))
+    scores = NoisyScores.of({"a": sent}, ("common", "rare"))
+    assert (scores.accuracy.value, scores.zero_shot.value) == pytest.approx(((2 / 3 + 1) / 2, 1 / 2), abs=0.01)
+    assert scores.has_learned and NoisyScores.of({"a": sent}, ()).gain == pytest.approx(0.7 - 0.9, abs=0.01)
+    withheld = exact.noised(1e-3, per_class=False)
+    assert not (withheld.classes or NoisyScores.of({"a": withheld}, ("common", "rare")).is_balanced)
+
+
+def test_balanced_counts_get_the_noise_that_they_state():
+    sent = ExactCounts(torch.zeros(4), torch.zeros(4000), is_balanced=True).noised(3.0, per_class=True)
+    assert np.std(sent.classes) == pytest.approx(3, rel=0.07) and sent.of_class(0).noise == pytest.approx(3)
+    assert sent.noise == pytest.approx(3 * 1000**0.5)
+
+
+def test_counts_whose_classes_have_another_form_are_refused():
+    with pytest.raises(ValueError, match="4 counts"):
+        NoisyCounts(outcomes=(1, 2, 3, 4), classes=((1, 2), (3, 4)), noise=1, is_balanced=True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rare", [2, 8, 60])
+def test_the_balanced_intervals_cover_the_images_and_the_noise(rare):
+    draw, covered = np.random.default_rng(0), []
+    for _ in range(200):
+        exact = [draw.multinomial(200, [0.05, 0.25, 0.05, 0.65]), draw.multinomial(rare, [0.15, 0.05, 0.65, 0.15])]
+        cells = exact + draw.normal(0, 1, (2, 4))
+        counts = NoisyCounts(outcomes=tuple(cells.sum(0)), classes=cells.tolist(), noise=2**0.5, is_balanced=True)
+        found = NoisyScores.of({"a": counts}, ("common", "rare"))
+        covered.append((found.accuracy.low <= 0.75 <= found.accuracy.high, abs(found.gain - 0.2) <= found.margin))
+    assert all(share >= 0.92 for share in np.mean(covered, axis=0))
 
 
 def test_a_model_of_another_form_is_refused_because_broadcasting_would_undo_the_clipping():

@@ -20,6 +20,7 @@ from quorate.infra import activity
 from quorate.learning.linear.frozen_probe import Probe
 from quorate.learning.linear.visitors import can_mix, is_scored_as_visitor
 from quorate.learning.pipeline import of_method
+from quorate.learning.privacy.private_head import has_rare_class
 from quorate.learning.training import one_thread
 from quorate.schemas.disclosure import DOUBT, VISITOR_COUNTS
 from quorate.schemas.errors import DataError
@@ -107,6 +108,7 @@ class Evaluator:
         zero_shot, more_encodes = self._zero_shot(owner) if self.measures_zero_shot else (None, 0)
         train = examples.y[torch.from_numpy(owner.parts.train)]
         choosing = choosing_places(owner, inputs.owners, self._experiment)
+        test = replace(test, has_rare_class=has_rare_class(inputs.incoming))
         found = Evaluation(owner, train, val, test, zero_shot, earlier, choosing, turns)
         if owner.parts.folds and self._measures_doubt:
             found = replace(found, folds=tuple(scorer.like_delivered(owner, examples)))

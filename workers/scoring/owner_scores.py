@@ -24,7 +24,7 @@ from quorate.schemas.messages import ClientResult
 from quorate.schemas.objective import PRESENT, UNKNOWN
 from quorate.schemas.scores._paired import BY_AUC, FOLD_FACTOR, Asked, Paired, of_folds
 from quorate.schemas.scores.class_scores import Predictions
-from quorate.schemas.scores.headline import VALIDATION_IMAGES, VALIDATION_SCORES
+from quorate.schemas.scores.headline import RARE_CLASS, VALIDATION_IMAGES, VALIDATION_SCORES
 from quorate.schemas.scores.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC
 from quorate.schemas.scores.retrieval import ReportedRecalls
 from quorate.workers.scoring._pairing import grouped_pairs, paired
@@ -39,6 +39,7 @@ class Scored:
     units: (N,), numbers below N that images of one group, and copies, share. None: each image stands by itself.
     _distances: (N,), from the training images, if the model has their outline.
     captions: those of the images, as the model embeds them. The logits are then the embeddings of the images.
+    has_rare_class: the model is private, and the noisy counts of its training have shown one.
     """
 
     logits: torch.Tensor
@@ -46,6 +47,7 @@ class Scored:
     units: torch.Tensor | None = None
     _distances: torch.Tensor | None = None
     captions: Captions | None = None
+    has_rare_class: bool = False
 
     @staticmethod
     @torch.no_grad()
@@ -194,7 +196,8 @@ class Evaluation:
         if pairs := grouped_pairs(self.test.unit_numbers):
             images["grouped_pairs"] = float(pairs)
         accuracies = {name: float(values.mean()) for name, values in right.items()}
-        return accuracies | images | self._ranking() | self._for_best_version()
+        of_model = {RARE_CLASS: 1.0} if self.test.has_rare_class else {}
+        return accuracies | images | of_model | self._ranking() | self._for_best_version()
 
     def _for_best_version(self) -> dict[str, float]:
         """The number of validation images, and their mean recall or mean AUC if they have one."""

@@ -16,7 +16,6 @@ from quorate.schemas.site_terms import SiteTerms, rounded_down
 
 MOST_DECODED, MOST_BYTES_DECODED = 3000, 200_000_000
 """Up to so many images and bytes, `init` also searches for copies that were saved again."""
-BALANCED = "# If rare classes matter, write `method: {name: logistic, params: {class_weight: balanced}}` above.\n"
 
 
 @dataclass(frozen=True)
@@ -46,8 +45,7 @@ class PrivateRun:
     def text(self, method: str, objective: Objective) -> str:
         """Return its lines of the experiment."""
         delta = "" if self.delta == DELTA else f", delta: {self.delta:.6e}"
-        advice = BALANCED if is_one_clipped_sum(method) and objective == "single_label" else ""
-        return f"privacy: {{epsilon: {self.epsilon:g}{delta}}}  # per patient, or else per image\n{advice}"
+        return f"privacy: {{epsilon: {self.epsilon:g}{delta}}}  # per patient, or else per image\n"
 
     def notes(self, *, shares_noise: bool) -> Iterator[str]:
         """Yield what was chosen."""
@@ -55,7 +53,11 @@ class PrivateRun:
             yield advise(f"epsilon {self.epsilon:g} protects each image, because {{}}", self.lacks_patients)
         else:
             yield f"epsilon {self.epsilon:g} protects each patient at each owner, and each image without a patient"
-        yield "with masks, each owner adds a share of the noise" if shares_noise else "each owner adds the full noise"
+        yield (
+            "with masks, each owner adds a share of the noise"
+            if shares_noise
+            else "each owner adds the full noise, as sites do by default"
+        )
 
     def warnings(self, owners: Owners, cache: Path, *, has_masks: bool) -> Iterator[str]:
         """Yield the lines on the images for which epsilon does not hold. Many images are not decoded for that."""
@@ -80,8 +82,3 @@ def is_one_clipped_sum(method: str) -> bool:
     """Whether a private task of the method is that, so that masked owners can share the noise."""
     profile = profile_of(method)
     return bool(profile.private_form or profile.private_form_of)
-
-
-def training_owners(owners: Owners) -> int:
-    """Return how many simulated owners train. With privacy, chance may put all images of a small one into the test."""
-    return sum(len(owner.parts.test) < len(owner.images) for owner in owners.clients.values())

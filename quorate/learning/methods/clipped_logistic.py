@@ -3,8 +3,8 @@
 The solver is `learning.privacy.private_head`.
 """
 
+import operator
 from collections.abc import Mapping
-from typing import Literal
 
 import torch
 from pydantic import Field, model_validator
@@ -13,6 +13,7 @@ from torch import nn
 from quorate.compute.tensors import Tensors, omit
 from quorate.learning.method import SOLVER, Client, Method, State, Traits, Update
 from quorate.learning.privacy import private_head
+from quorate.learning.privacy.private_head import ClassWeight
 from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import Refused
@@ -33,8 +34,8 @@ class ClippedLogistic(Method):
     )
     costs = "Owners: one pass over their features per update."
     sends = (
-        "Up: a clipped sum of the features, later of the gradients, each with a count. With several labels or balanced "
-        "classes, the first sums also count each class. Down: the head, the mean feature and these counts."
+        "Up: a clipped sum of the features, later of the gradients, each with a count. Some sums also count "
+        "each class or label, to balance them. Down: the head, the mean feature and these counts."
     )
     paper = "Abadi et al., Deep Learning with Differential Privacy, arXiv 1607.00133"
     deviations = (
@@ -57,11 +58,12 @@ class ClippedLogistic(Method):
         """step: a factor for the automatic step size.
 
         class_weight: with `balanced`, each class counts the same, as far as noisy counts can tell; on multi-label
-        data, the images with a label and those without it.
+        data, the images with a label and those without it. With null, a private run balances single-label data if the
+        noisy counts clearly show a class with less than a fifth of the commonest one's units.
         """
 
         step: float = Field(default=1.0, gt=0, le=100)
-        class_weight: Literal["none", "balanced"] = Field(default="none", exclude_if=lambda name: name == "none")
+        class_weight: ClassWeight = Field(default=None, exclude_if=operator.not_)
 
         _migrate = model_validator(mode="before")(private_solvers.params)
 
@@ -73,7 +75,7 @@ class ClippedLogistic(Method):
 
     def init(self, setting: Setting) -> State:
         """The head with the tensors of its solver."""
-        solver = private_head.first_solver(setting, is_balanced=self.params.class_weight == "balanced")
+        solver = private_head.first_solver(setting, self.params.class_weight)
         return State(tensors={ALL: super().init(setting).tensors[ALL] | solver.tensors()})
 
     def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
@@ -86,7 +88,7 @@ class ClippedLogistic(Method):
 
     def train(self, client: Client) -> Update:
         """The clipped sum of the features in a centring round, and else that of the gradients."""
-        if _kinds(client.incoming) != _kinds(self.init(client.setting).tensors[ALL]):
+        if _kinds(private_solvers.model(client.incoming)) != _kinds(self.init(client.setting).tensors[ALL]):
             raise Refused("the model of this task does not have the form of version 0")
         sums = private_head.update(client, self.restore(client.setting, client.group, client.incoming))
         is_private = client.setting.experiment.privacy  # rounding a large sum would add to its sensitivity
@@ -94,7 +96,7 @@ class ClippedLogistic(Method):
 
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
         """Move the centre or the head."""
-        return private_head.merge(state, folded[ALL], self.params.step)
+        return private_head.merge(state, folded[ALL], self.params.step, self.params.class_weight)
 
 
 def _kinds(model: Tensors) -> dict[str, object]:

@@ -133,6 +133,7 @@ class Logistic(Method):
         priors: weights of zero-shot, or of the model of `start_from`, in the head that the penalty pulls towards.
         class_weight: `balanced` gives each class the same total weight in training and validation; on multi-label
         data, the images with a label and those without it. The adapter then shows the shares of the classes.
+        Null is `none`, except that a private run balances if its noisy counts show a rare class.
         """
 
         penalties: tuple[Annotated[float, Field(ge=1e-6, le=1e6)], ...] = Field(
@@ -145,7 +146,7 @@ class Logistic(Method):
         priors: tuple[Annotated[float, Field(ge=0, le=10)], ...] = Field(
             default=(0.5, 1.0, 0.0), min_length=1, max_length=8
         )
-        class_weight: Literal["balanced"] | None = None
+        class_weight: Literal["none", "balanced"] | None = None
 
     params: Params
 
@@ -253,12 +254,13 @@ class Logistic(Method):
         model = with_head(solvers, model, delivered, [0])
         if of_folds:
             model[CHOICES] = torch.tensor(of_folds, dtype=torch.float32)
-        weights = losses.balanced(counts) if self.params.class_weight else torch.ones(counts.shape)
+        weights = losses.balanced(counts) if self.params.class_weight == "balanced" else torch.ones(counts.shape)
         return replace(state, tensors={ALL: model | {CLASS_WEIGHTS: server_lr * weights}}, server=sums)
 
     def model_change(self, before: State, after: State) -> float:
         """How far the average candidate has turned, in the solver where that is most. No score has a part in it.
 
+        It counts for more in a large set (`admm.precision_for`).
         The candidates of version 0 are their priors. One that is zero has no direction, and does not count.
         With guessed stand-ins it is the largest possible change, so that the run makes all its versions: the
         candidates then turn little while the classes still trade places.
@@ -272,7 +274,7 @@ class Logistic(Method):
             heads = solver.first_heads(starts(solver, old)) if is_first else old.candidates(solver)
             angles = admm.turned(heads, new.candidates(solver), grams, are_labels=new.has_several_labels)
             changes.append(float((angles[angles < 1] if is_first else angles).mean().nan_to_num()))
-        return max(changes)
+        return max(changes) * admm.precision_for(grams[0])
 
     def memory_of(self, earlier: State | None, places: Sequence[int | None], classes: int) -> Tensors:
         """The server's tensors at version 0, with which a run keeps the classes of the model that it starts from.

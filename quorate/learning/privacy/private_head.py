@@ -8,7 +8,8 @@ one. A late gradient counts like any other. The constants were chosen on other s
 """
 
 from dataclasses import dataclass, replace
-from math import ceil, inf, sqrt
+from math import ceil, hypot, inf, sqrt
+from typing import Literal
 
 import torch
 from torch import nn
@@ -18,19 +19,22 @@ from quorate.compute.tensors import Tensors, below
 from quorate.learning.adapters.linear import LinearHead
 from quorate.learning.method import INNER, NOISE, SOLVER, Client, State
 from quorate.learning.objectives import log_odds
-from quorate.learning.privacy.centring import Centre, units_in
+from quorate.learning.privacy.centring import ONE, Centre, units_in
 from quorate.learning.privacy.units import clipped_sum, unit_shares
 from quorate.learning.setting import Setting
 from quorate.schemas.messages import ALL
+from quorate.schemas.migrations import private_solvers
 from quorate.schemas.objective import PRESENT, UNKNOWN
 from quorate.schemas.privacy import UNIT_CLIP
 
 OFFSETS, CLASSES, GRADIENT, COUNT = "offsets", "classes", "gradient", "count"
-"""The sums. A centring round has the first two, and a later one the others."""
+"""The sums. A centring round has the first two, and a later one the others. With a rare class, all count CLASSES."""
 VELOCITY = "velocity"
 MOST_CENTRING, CENTRING_SHARE = 4, 0.25
 CLASSES_WEIGHT, COUNT_WEIGHT = 0.5, 0.1
 """The norm that a unit adds to these sums. The other sum of the round gets the rest."""
+RECOUNT_WEIGHT, RECOUNT_GAIN = 0.25, 0.2
+"""The norm that a unit adds to CLASSES after the centring, and how far each such sum moves the shares."""
 BIAS = 0.15
 ALONG = sqrt(1 - BIAS**2)
 """The weights of the bias and of an offset from the centre, in a row of a gradient."""
@@ -40,6 +44,13 @@ MOMENTUM, DISTANCE, MOST_DISTANCE = 0.4, 100.0, 1000.0
 """The sum of all step sizes is DISTANCE for 100 units per standard deviation of the whole run's noise."""
 ADJUSTMENT, LABEL_ADJUSTMENT = 1.5, 0.5
 """The factors of the prior that balance classes and labels. They make up for the clipping, which changes that too."""
+TOO_FEW, ENOUGH = 4.0, 16.0
+"""In units per class and per standard deviation of the whole run's noise. Between them, the steps grow from nothing to
+their full length."""
+RARE, CLEARLY = 0.2, 2.0
+"""A class is rare if it has less than this share of the commonest one's units, by so many deviations of the noise."""
+
+ClassWeight = Literal["none", "balanced"] | None
 
 
 class WideHead(LinearHead):
@@ -65,7 +76,9 @@ class Solver:
     centre, doubt: as in `Centre`, (W,). units: about how many are in a sum of all owners.
     shares: of the units that have each class, (K,), if the solver counts them.
     done, rounds: how many rounds have been merged, and how many there will be. logit_scale: the backbone's.
-    is_new: the head starts as zero-shot. has_labels: an image may have several. is_balanced: the classes are.
+    is_new: the head starts as zero-shot. has_labels: an image may have several.
+    is_balanced: the classes are, or may be once they are counted. has_rare_class: they are, and the counts show one.
+    is_cautious: the descent begins at the start as it is, and with few units it stays near that.
     """
 
     columns: torch.Tensor
@@ -81,11 +94,13 @@ class Solver:
     is_new: torch.Tensor
     has_labels: torch.Tensor
     is_balanced: torch.Tensor
+    has_rare_class: torch.Tensor
+    is_cautious: torch.Tensor
 
     @classmethod
     def of(cls, model: Tensors) -> "Solver":
         """Read those of a model."""
-        return cls(**below(SOLVER, model))
+        return cls(**below(SOLVER, private_solvers.model(model)))
 
     def tensors(self) -> Tensors:
         """Return them as a model has them."""
@@ -107,6 +122,11 @@ class Solver:
         return CLASSES_WEIGHT if self.is_balanced or (self.has_labels and self.is_new) else 0.0
 
     @property
+    def recount_weight(self) -> float:
+        """The same after the centring."""
+        return RECOUNT_WEIGHT if self.has_rare_class else 0.0
+
+    @property
     def prior(self) -> torch.Tensor:
         """The logits that the shares of the classes give, (K,)."""
         return self.shares.logit() if self.has_labels else self.shares.log()
@@ -118,13 +138,26 @@ class Solver:
         sums.index_put_((self.places.long(),), numbers, accumulate=True)  # on a GPU, `index_add` has no fixed order
         return functional.normalize(sums.T.contiguous(), dim=1)
 
+    def trust(self, noise: float) -> float:
+        """Return the share of a full step that the units justify, 0 to 1. noise: that in one round's sum."""
+        if not (noise and self.is_cautious):
+            return 1.0
+        certain = float(self.units) - CLEARLY * noise / ONE
+        clarity = certain / len(self.shares) * sqrt(max(1.0, float(self.rounds))) / noise
+        return min(max((clarity - TOO_FEW) / (ENOUGH - TOO_FEW), 0.0), 1.0)
+
     def step_size(self, noise: float) -> float:
         """Return the factor of a summed gradient. noise: that in one round's sum."""
         units = float(self.units)
         rounds = max(1.0, float(self.rounds))
         clarity = units * sqrt(rounds) / noise if noise else inf
         distance: float = min(DISTANCE * (clarity / 100) ** 0.75, MOST_DISTANCE)
-        return distance / max(1, rounds - self.centring) / units
+        return self.trust(noise) * distance / max(1, rounds - self.centring) / units
+
+
+def has_rare_class(model: Tensors) -> bool:
+    """Whether the model of any method is this head, and balances its classes because of a rare one."""
+    return bool(model.get(SOLVER + "has_rare_class", False))
 
 
 def head(setting: Setting) -> nn.Module:
@@ -132,7 +165,7 @@ def head(setting: Setting) -> nn.Module:
     return WideHead(setting) if setting.statistics else LinearHead(setting.texts, setting.scale)
 
 
-def first_solver(setting: Setting, *, is_balanced: bool) -> Solver:
+def first_solver(setting: Setting, class_weight: ClassWeight) -> Solver:
     """Return that of version 0. A point is the embedding, followed by the sum of the last two inner blocks' means.
 
     The noise in a centre grows with its length, so the blocks share their places. One is turned by a place, because
@@ -143,6 +176,7 @@ def first_solver(setting: Setting, *, is_balanced: bool) -> Solver:
     means = statistics[::2][-2:]
     places = torch.cat([embedding, *(setting.dim + (mean - mean[0]).roll(turn) for turn, mean in enumerate(means))])
     centre = Centre.unknown(int(places.max()) + 1)
+    may_balance = class_weight is None and e.objective == "single_label" and bool(e.unit_privacy)
     numbers = {
         "length": sqrt(1 + len(means)),
         "units": 0,
@@ -151,7 +185,9 @@ def first_solver(setting: Setting, *, is_balanced: bool) -> Solver:
         "logit_scale": setting.scale,
         "is_new": not e.start_from,
         "has_labels": e.objective == "multi_label",
-        "is_balanced": is_balanced,
+        "is_balanced": class_weight == "balanced" or may_balance,
+        "has_rare_class": False,
+        "is_cautious": setting.has_text or bool(e.start_from),
     }
     return Solver(
         torch.cat([embedding, *means]), places, centre=centre.mean, doubt=centre.doubt,
@@ -178,16 +214,17 @@ def update(client: Client, model: nn.Module) -> Tensors:
     points = solver.points(x)
     shares = unit_shares(x, groups)
     if solver.done < solver.centring:
-        has = _has(client.train.y, len(solver.shares))
         weight = solver.classes_weight
         sums[OFFSETS][int(solver.done)] = _rest(weight) * clipped_sum(shares, solver.estimate.rows(points), groups)[0]
-        sums[CLASSES][: has.shape[1]] = weight * clipped_sum(shares, has, groups)[0]
     else:
+        weight = solver.recount_weight
         errors = _errors(client, solver, model(x))
         rows = ALONG * solver.estimate.offsets(points)
         gradient = clipped_sum(errors, functional.pad(rows, (0, 1), value=BIAS), groups)
-        sums[GRADIENT][: len(gradient)] = _rest(COUNT_WEIGHT) * gradient
+        sums[GRADIENT][: len(gradient)] = _rest(hypot(COUNT_WEIGHT, weight)) * gradient
         sums[COUNT] += COUNT_WEIGHT * (len(x) if groups is None else len(torch.unique(groups)))
+    has = _has(client.train.y, len(solver.shares))
+    sums[CLASSES][: has.shape[1]] = weight * clipped_sum(shares, has, groups)[0]
     return sums
 
 
@@ -216,7 +253,7 @@ def _errors(client: Client, solver: Solver, logits: torch.Tensor) -> torch.Tenso
     return errors / (privacy.clip if privacy else UNIT_CLIP)
 
 
-def merge(state: State, sums: Tensors, step: float) -> State:
+def merge(state: State, sums: Tensors, step: float, class_weight: ClassWeight) -> State:
     """Return the state after a round. step: a factor for the step size."""
     model = state.tensors[ALL]
     server = state.server
@@ -224,19 +261,21 @@ def merge(state: State, sums: Tensors, step: float) -> State:
     solver = Solver.of(model)
     noise = float(sums.get(NOISE, 0.0))
     if solver.done < solver.centring:
-        solver = _centred(solver, sums, noise)
+        solver = _centred(solver, sums, noise, class_weight)
     else:
         more = (sums[COUNT] - 2 * noise) / COUNT_WEIGHT  # an owner that came late must not make the steps too long
         solver = replace(solver, units=solver.units.maximum(more))
+        solver = _recounted(solver, sums[CLASSES], noise) if solver.has_rare_class else solver
         server = {VELOCITY: MOMENTUM * server.get(VELOCITY, 0.0) + (1 - MOMENTUM) * _gradient(solver, sums[GRADIENT])}
         model = _moved(model, solver, -step * solver.step_size(noise) * server[VELOCITY])
     solver = replace(solver, done=solver.done + 1)
-    if solver.done == solver.centring and solver.is_new:
+    keeps_zero_shot = solver.is_cautious and not solver.has_labels  # labels need a bias that suits their shares
+    if solver.done == solver.centring and solver.is_new and not keeps_zero_shot:
         model = model | _first_head(model["weight"], solver)
     return replace(state, tensors={ALL: model | solver.tensors()}, server=server)
 
 
-def _centred(solver: Solver, sums: Tensors, noise: float) -> Solver:
+def _centred(solver: Solver, sums: Tensors, noise: float, class_weight: ClassWeight) -> Solver:
     rest = _rest(solver.classes_weight)
     weight = solver.classes_weight
     total = sums[OFFSETS][int(solver.done)] / rest
@@ -246,10 +285,33 @@ def _centred(solver: Solver, sums: Tensors, noise: float) -> Solver:
     if not weight:
         return solver
     shares = solver.shares + sums[CLASSES][: len(solver.shares)] / (weight * units * solver.centring)
-    if solver.done + 1 == solver.centring:  # a share that is lost in the noise must not make its logit huge
-        least = min(max(noise / weight / sqrt(solver.centring), 1.0) / units, 0.5)
-        shares = shares.clamp(least, 1 - least)
-    return replace(solver, shares=shares)
+    deviation = max(noise / weight / sqrt(solver.centring), 1.0) / units
+    return _counted(replace(solver, shares=shares), deviation, class_weight)
+
+
+def _counted(solver: Solver, deviation: float, class_weight: ClassWeight) -> Solver:
+    """Decide whether a class is rare. deviation: of the noise in a share, after the last centring round.
+
+    Counting blurs the centre, so without a `class_weight` it goes on only while a class looks rare.
+    """
+    is_last = bool(solver.done + 1 == solver.centring)
+    margin = CLEARLY * deviation if is_last else 0.0
+    is_rare = solver.shares.min().clamp(min=0) + margin < RARE * (solver.shares.max() - margin)
+    if class_weight is None:
+        solver = replace(solver, is_balanced=solver.is_balanced * is_rare)
+    if not is_last:
+        return solver
+    least = min(deviation, 0.5)  # a share that is lost in the noise must not make its logit huge
+    has_rare_class = solver.is_balanced * (1 - solver.has_labels) * is_rare
+    return replace(solver, shares=solver.shares.clamp(least, 1 - least), has_rare_class=has_rare_class)
+
+
+def _recounted(solver: Solver, total: torch.Tensor, noise: float) -> Solver:
+    """Follow the later counts of the classes, because one may have looked rare only while its owner was missing."""
+    per_unit = 1 / (solver.recount_weight * float(solver.units))
+    shares = solver.shares.lerp(per_unit * total, RECOUNT_GAIN)
+    least = min(max(per_unit * noise * sqrt(RECOUNT_GAIN / (2 - RECOUNT_GAIN)), 1 / float(solver.units)), 0.5)
+    return replace(solver, shares=shares.clamp(least, 1 - least))
 
 
 def _first_head(texts: torch.Tensor, solver: Solver) -> Tensors:

@@ -22,7 +22,7 @@ from quorate.reports.html.drawing import HALF, PALETTE, STYLE, annotate, label_e
 from quorate.reports.html.templates import template
 from quorate.schemas.from_events.comparison import ComparedRun, Comparison
 from quorate.schemas.from_events.evaluations import Evaluations, mean
-from quorate.schemas.from_events.headline import headline_at
+from quorate.schemas.from_events.headline import plain_headline_at
 from quorate.schemas.from_events.measure import measured
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.central_test import CENTRAL_TEST
@@ -95,7 +95,7 @@ def _points(run: ComparedRun, evaluations: Evaluations, measure: Measure) -> Ite
         of_owners = {} if run.headline.unstated == "near_copies" else known.clients
         tests = {IMAGES["central_test"]: central_headline(evaluations, version)}
         if has_headlines:
-            tests[IMAGES["headline"]] = headline_at(evaluations, version)
+            tests[IMAGES["headline"]] = plain_headline_at(evaluations, version)
         values = {title: found.value for title, found in tests.items() if found and found.measure == measure}
         values[_MEAN] = mean(of_owners.values())
         values["worst owner"] = min(of_owners.values(), default=None)
