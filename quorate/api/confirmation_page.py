@@ -15,6 +15,7 @@ from quorate.infra import settings
 from quorate.reports.html.field_pictures import FieldPictures, field_pictures
 from quorate.reports.html.reading_page import Asked, question_page, reading_page
 from quorate.reports.html.templates import save_page
+from quorate.schemas.advice import advise
 from quorate.schemas.errors import DataError
 
 LONGEST = 160
@@ -32,8 +33,11 @@ def propose_with_page(source: Path, choices: Choices, page: Path | None, trainin
     try:
         proposal = propose(source, str(source), name, cache, choices, training=training)
     except DataError as error:
-        if page and (question := open_question(error, source, choices, cache)) and question.needs_page:
+        question = open_question(error, source, choices, cache) if page or isinstance(error, Question) else None
+        if page and question and question.needs_page:
             write_question(question, name, page)
+        for later in question.later if question else ():
+            error.hint += advise("; also open: {}, with {}", later.message, later.hint)
         raise
     if page and proposal.confirmation:
         write_confirmation(proposal.confirmation, name, page)

@@ -17,7 +17,7 @@ from quorate.schemas.advice import Command
 from quorate.schemas.errors import DataError
 
 if TYPE_CHECKING:
-    from quorate.discovery.options import Answer, Option
+    from quorate.discovery.options import Answer, Option, Question
     from quorate.discovery.propose.files import Files
     from quorate.discovery.show.field_list import Row
     from quorate.discovery.show.open_question import OpenQuestion
@@ -52,12 +52,24 @@ def answer_to(question: "OpenQuestion", page: Path | None, *, is_wanted: bool) -
         echo(line, err=True)
     if page:
         echo(f"look at {page}", err=True)
+    if isinstance(error, Question) and question.later:
+        _show_questions([error, *question.later])
+    elif isinstance(error, Question) and not can_ask:
+        _show_commands(error.answers)
     if not can_ask:
-        _show_commands(error.answers if isinstance(error, Question) else ())
         raise error
     echo(error.message, err=True)
     option = _ask(error.answers, can_choose=bool(rows)) if isinstance(error, Question) else None
     return option or ask_roles(rows, files, question.assumed)
+
+
+def _show_questions(questions: Sequence["Question"]) -> None:
+    """Print several questions with their answers, so that one more command can settle them all."""
+    click.echo(f"{len(questions)} questions are open; choose an answer to each:", err=True)
+    for question in questions:
+        echo(f"- {question.message}", err=True)
+        for option, gives in question.answers:
+            click.echo(_shown(f"    {option}" + (f"  ({gives})" if gives else "")), err=True)
 
 
 def _show_commands(answers: Sequence["Answer"]) -> None:

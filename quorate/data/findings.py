@@ -1,8 +1,8 @@
 """What a user should know about some data: files that were left out, and signs of a wrong reading."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Literal
+from typing import Any, Literal
 
 from quorate.schemas.advice import advise
 
@@ -17,6 +17,7 @@ class Finding:
     These three may be `Advice`.
     paths: the files that it is about, absolute or relative to the root of the data.
     role: the role that may have the wrong field, such as `owner`. is_grave: the user should confirm the reading.
+    readings: the parameters that settle it, each with a few words on what it does. `quorate init` asks for one.
     """
 
     kind: str
@@ -27,6 +28,7 @@ class Finding:
     paths: Sequence[str] = ()
     role: str = ""
     is_grave: bool = False
+    readings: Sequence[tuple[Mapping[str, Any], str]] = ()
 
     def __str__(self) -> str:
         return advise("{} ({})", self.text, self.fix) if self.fix else self.text

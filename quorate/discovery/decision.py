@@ -13,6 +13,7 @@ from quorate.data._opened_once import remembering_files
 from quorate.data.findings import Finding
 from quorate.data.reading.path_patterns import literal
 from quorate.discovery.check.doubts import STRAY, other_spellings
+from quorate.discovery.check.role_advice import unread_labels
 from quorate.discovery.check.trial import Trial, try_reading
 from quorate.discovery.options import Answer, Option, Question, either
 from quorate.discovery.propose.class_answers import class_answers
@@ -62,6 +63,10 @@ def _decide(files: Files, cache: Path, *, is_site: bool) -> Decision:
         answers.append((Option.confirming(decision.trial.reading), "the same reading, in spite of this"))
         distinct = {str(option): (option, gives) for option, gives in answers}
         raise DoubtfulReading(decision, doubts[0].text, list(distinct.values()))
+    if not files.choices.names_classes and (columns := unread_labels(decision.trial, files)):
+        answers = [*class_answers(columns), (Option.confirming(decision.trial.reading), "the classes of the paths")]
+        doubt = f"the classes would come from the paths, but {columns[0].table.name} may have them"
+        raise DoubtfulReading(decision, doubt, answers)
     if not is_site and (answers := _owner_columns(decision)):
         raise DoubtfulReading(decision, "which column has the owners?", answers)
     return decision

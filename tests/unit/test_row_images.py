@@ -60,14 +60,13 @@ def test_a_path_that_leads_to_two_images_is_refused():
         read_table("data/north/labels.csv", root="data")
 
 
-@pytest.mark.parametrize(
-    "cell", ["{}.png", "{}", "00{}", "/mnt/old/scans/{}.png", "D:\\old\\{}.png", "scans/{}.PNG", "scans/{}.dcm"]
-)
+@pytest.mark.parametrize("cell", ["{}.dcm", "/mnt/old/scans/{}.png", "D:\\old\\{}.png", "scans/{}.PNG", "scans/{}.dcm"])
 def test_any_other_match_stops_until_the_user_asks_for_it(cell):
     photos("data/scans/{i}.png", i=range(12))
     write(pets(cell))
-    with pytest.raises(Question, match=r"row 2: .*scans/0\.png.*--match name.*--match path"):
+    with pytest.raises(Question, match=r"row 2: .*scans/0\.png.*--match name") as asked:
         found_unasked("data")
+    assert "--match path" not in str(asked.value)  # it would leave nothing
     assert labels(found_unasked("data", "--match", "name").images) == pets("scans/{}.png")
     with pytest.raises(Unsure, match="match: name"):
         read_table("data/labels.csv", root="data")
@@ -85,7 +84,7 @@ def test_a_further_table_of_labels_needs_the_same_word():
 
 def test_init_prints_whole_commands_that_work(monkeypatch):
     photos("data/scans/{i}.png", i=range(12))
-    write(pets("{}.png"))
+    write(pets("old/{}.png"))
     monkeypatch.setattr(sys, "argv", ["quorate", "init", "data", "--to", "my file.yaml"])
     said = CliRunner().invoke(init, sys.argv[2:]).stderr
     command = next(shlex.split(line) for line in said.splitlines() if line.endswith("--match name"))

@@ -48,10 +48,12 @@ class Folder(Plugin):
         `{patients.csv: {key: id, matches: folder1}}`. An entry also takes `header`, `encoding`, `any_extension` and
         `skip_tables`, as in `csv`. To look up class numbers in a list of names, join that list with
         `{rows_from: 0, matches: "train.csv:label", header: false}`. If ids repeat across folders, a table describes
-        the folder that contains it, or the one that it is named after.
+        the folder that contains it, or the one that it is named after. `prefix` is cut off the start of each key, and
+        `match` overrules the key of that name for one table.
         unknown_labels: as in `csv`, if the role `labels` joins columns of 0 and 1: `"t.csv:mass+t.csv:cyst"`.
         match: for a row with a label whose path leads to no image: `name` searches `root` for it, and `path` counts it
-        as missing. With null, the reading stops if a search would find one.
+        as missing. With null, the reading stops if a search would find one. A table without labels may always hold bare
+        names.
         keep: doubtful labels that count: `hidden` or `struck` rows, rows with a cell such as `status=rejected`, or a
         class such as `NA`. The reading stops at each until this key or the next names it.
         drop: those that are left out. It also takes any other class.

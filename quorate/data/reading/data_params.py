@@ -43,7 +43,7 @@ def data_of(recipe: Recipe) -> Data:
         "groups": [rule.model_dump() if isinstance(rule, Frozen) else rule for rule in recipe.groups],
         "split_lists": recipe.split_lists,
         "classes": dict(recipe.classes),
-        "match": recipe.match if recipe.label_tables else None,
+        "match": recipe.match if recipe.tables else None,
         "keep": list(recipe.keep),
         "drop": list(recipe.drop),
         "on_unreadable": "skip" if recipe.on_unreadable == "skip" else None,

@@ -1,5 +1,6 @@
 """What a file of `formats` gets, and what it returns."""
 
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -28,6 +29,7 @@ class Export:
     image: the key with the image's path. label: that with its label; empty leaves this to the titles.
     has_several_labels: an image has the labels of all its records, and an empty one means that it has none.
     has_unique_names: no two images in the world share a name, so they are found in any folder.
+    prefix: a pattern for what the tool writes before a file's name, and what is no folder of the user.
     """
 
     name: str
@@ -36,6 +38,11 @@ class Export:
     label: str = ""
     has_several_labels: bool = False
     has_unique_names: bool = False
+    prefix: str = ""
+
+    def without_prefix(self, cell: str) -> str:
+        """Return the cell of an image without the tool's own prefix."""
+        return re.sub(f"^(?:{self.prefix})", "", cell)
 
 
 class Document:

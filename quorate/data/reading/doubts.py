@@ -4,6 +4,7 @@ A doubt has a name, such as `hidden`, `status=rejected` or `NA`. The parameters 
 """
 
 import re
+from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -12,10 +13,11 @@ from quorate.data.reading.cells import EMPTY, FLAGS, MAYBE_MISSING, NO_LABEL, UN
 from quorate.data.reading.fields import Column, columns_in
 from quorate.data.reading.join import JoinedTable
 from quorate.data.reading.recipe import Recipe
+from quorate.data.reading.row_images import has_folders
 from quorate.data.reading.sheet_findings import DITTO_MARKS
 from quorate.data.reading.stored_hashes import BOOKKEEPING
 from quorate.data.reading.tables import ANNOTATOR, TableFile, TableRow, plain
-from quorate.data.reading.unsure import Unsure
+from quorate.data.reading.unsure import Params, Unsure
 from quorate.data.selection import SELECTION_COLUMN
 from quorate.infra.terminal.formatting import counted
 from quorate.schemas.names import reading
@@ -50,27 +52,60 @@ FILLERS = re.compile(r"\b(is|was|has|at|on|labels?|annotations?|image|row|task|f
 NO = {cell for cell, is_set in FLAGS.items() if not is_set} | {"n", "-1", "absent", "negative", "bad", "fail", "failed"}
 YES = {cell for cell, is_set in FLAGS.items() if is_set} | {"y", "x", "✓", "present", "positive"}
 
+CHECKS = re.compile(rf"{ALLOWS.pattern}|correct|checked|review(ed)?|ok|verdict|qc")
+"""As a title or as the usual cell, it shows that somebody has checked the rows."""
+
+MISTAKE = re.compile(r"\bmis ?(label|class|diagnos|annotat)")
+"""A remark or a title that names a mistake of the labelling."""
+
+CODE = re.compile(r"\d+[ .:)-]+[^\W\d].*")
+"""An entry from a reviewer's list: `3 Wrongly labelled`."""
+
+LONGEST_REMARK = 6
+"""In words. A longer text describes the image."""
+
+MOST_VERDICTS = 8
+"""A column with more unusual cells has free text."""
+
 MOST_NAMED = 3
 """If more different cells of a column cancel, as dates do, they are one doubt called `TITLE=*`."""
 
 
 class Doubt(NamedTuple):
-    """text: what was seen. rows: those that it is about; none for a class."""
+    """text: what was seen. rows: those that it is about; none for a class.
+
+    is_remark: its cell only hints at a wrong label, so `quorate init` asks, and a run warns.
+    is_needed: no image is left if it is dropped together with the others.
+    """
 
     name: str
     text: str
     rows: Sequence[TableRow] = ()
+    is_remark: bool = False
+    is_needed: bool = False
 
 
 def dropped(doubts: Sequence[Doubt], keep: Collection[str], drop: Collection[str]) -> list[Doubt]:
     """Return the doubts whose rows or images the user leaves out. Raises Unsure for those that are still open."""
-    kept = set(map(reading, keep))
+    if unsettled := [doubt for doubt in _unsettled(doubts, [*keep, *drop]) if not doubt.is_remark]:
+        raise_or_skip(_unsure(unsettled))
     unwanted = set(map(reading, drop))
-    if unsettled := [doubt for doubt in doubts if reading(doubt.name) not in kept | unwanted]:
-        names = tuple(dict.fromkeys(doubt.name for doubt in unsettled))
-        readings = [({"drop": names}, "leave these out"), ({"keep": names}, "take their labels as they are")]
-        raise_or_skip(Unsure("; ".join(doubt.text for doubt in unsettled), readings))
     return [doubt for doubt in doubts if reading(doubt.name) in unwanted or doubt in unsettled]
+
+
+def _unsettled(doubts: Sequence[Doubt], answered: Collection[str]) -> list[Doubt]:
+    names = set(map(reading, answered))
+    return [doubt for doubt in doubts if reading(doubt.name) not in names]
+
+
+def _unsure(doubts: Sequence[Doubt]) -> Unsure:
+    """Return the error with the readings that leave some images."""
+    names = tuple(dict.fromkeys(doubt.name for doubt in doubts))
+    needed = tuple(dict.fromkeys(doubt.name for doubt in doubts if doubt.is_needed))
+    readings: list[tuple[Params, str]] = [({"keep": names}, "take their labels as they are")]
+    if others := tuple(name for name in names if name not in needed):
+        readings.insert(0, ({"drop": others} | ({"keep": needed} if needed else {}), "leave these out"))
+    return Unsure("; ".join(doubt.text for doubt in doubts), readings)
 
 
 def is_like_no_label(name: str) -> bool:
@@ -80,11 +115,13 @@ def is_like_no_label(name: str) -> bool:
 
 def about_classes(counts: Mapping[str, int], *, are_several: bool) -> Iterator[Doubt]:
     """Yield the classes that may stand for a missing label. Among several labels, `None` is a real finding."""
+    are_all_doubtful = all(map(is_like_no_label, counts))
     for name, count in sorted(counts.items()):
         is_sign = name in UNCERTAIN and counts.keys().isdisjoint(("0", "0.0"))  # as in -1 and 1
         is_finding = are_several and name.lower() == "none"
         if is_like_no_label(name) and not (is_sign or is_finding):
-            yield Doubt(name, f"the class {name!r} of {counted(count, 'image')} may mean that there is no label")
+            text = f"the class {name!r} of {counted(count, 'image')} may mean that there is no label"
+            yield Doubt(name, text, is_needed=are_all_doubtful and count == max(counts.values()))
 
 
 def settle_rows(tables: Mapping[str, JoinedTable], recipe: Recipe, images: Collection[str]) -> dict[str, list[str]]:
@@ -92,7 +129,12 @@ def settle_rows(tables: Mapping[str, JoinedTable], recipe: Recipe, images: Colle
 
     Returns the images that have lost their labels, by the name of the doubt.
     """
-    found = [(name, doubt) for name, table in tables.items() for doubt in _about_table(table, name, recipe, images)]
+    found = []
+    for name, table in tables.items():
+        doubts = _with_needed(list(_about_table(table, name, recipe, images)), table, recipe, images)
+        found += [(name, doubt) for doubt in doubts]
+        if remarks := [doubt for doubt in _unsettled(doubts, [*recipe.keep, *recipe.drop]) if doubt.is_remark]:
+            table.unsettled.append(_unsure(remarks).as_warning("remarks"))
     unwanted = {doubt.name for doubt in dropped([doubt for _, doubt in found], recipe.keep, recipe.drop)}
     lost: dict[str, list[str]] = {name: [] for name in sorted(unwanted)}
     for name, doubt in found:
@@ -100,6 +142,16 @@ def settle_rows(tables: Mapping[str, JoinedTable], recipe: Recipe, images: Colle
         if paths and name in recipe.label_tables:
             lost[doubt.name] += paths
     return lost
+
+
+def _with_needed(doubts: list[Doubt], table: JoinedTable, recipe: Recipe, images: Collection[str]) -> list[Doubt]:
+    """Return the doubts about a table. If no row is free of them, the largest open one is needed."""
+    unsettled = _unsettled(doubts, [*recipe.keep, *recipe.drop])
+    doubtful = {id(row) for doubt in _unsettled(doubts, recipe.keep) for row in doubt.rows}
+    if not unsettled or any(id(row) not in doubtful for path in images for row in table.rows.get(path, ())):
+        return doubts
+    largest = max(unsettled, key=lambda doubt: len(doubt.rows))
+    return [doubt._replace(is_needed=doubt.name == largest.name) for doubt in doubts]
 
 
 def _about_table(table: JoinedTable, name: str, recipe: Recipe, images: Collection[str]) -> Iterator[Doubt]:
@@ -116,7 +168,9 @@ def _about_table(table: JoinedTable, name: str, recipe: Recipe, images: Collecti
             rows[:] = [row for row in rows if row.cell(plain(label[0].title)) not in NO_LABEL]
         yield from _about_formatting(file, rows, read)
         if name in recipe.label_tables:
-            yield from _about_columns(rows, file.unused_columns([*read, *BOOKKEEPING, ANNOTATOR]), of_one_image)
+            unused = file.unused_columns([*read, *BOOKKEEPING, ANNOTATOR])
+            labels = [own.title for own in columns_in(*recipe.roles.get(recipe.target, ())) if own.table == name]
+            yield from _about_columns(rows, unused, of_one_image, labels, recipe.drop)
 
 
 def _about_formatting(file: TableFile, rows: Sequence[TableRow], titles: Collection[str]) -> Iterator[Doubt]:
@@ -132,24 +186,98 @@ def _about_formatting(file: TableFile, rows: Sequence[TableRow], titles: Collect
 
 
 def _about_columns(
-    rows: Sequence[TableRow], titles: Collection[str], of_one_image: Sequence[Sequence[TableRow]]
+    rows: Sequence[TableRow],
+    titles: Collection[str],
+    of_one_image: Sequence[Sequence[TableRow]],
+    labels: Sequence[str],
+    drop: Collection[str],
 ) -> Iterator[Doubt]:
     """Yield the rows whose cell in one of these unused columns may take their label back.
 
     of_one_image: the rows of each image that has several. A yes or no in which they differ is about their labels.
+    labels: the titles of the columns that have these. A cell that `drop` names counts, whatever the other rows say.
     """
     for title in titles:
         name = plain(title)
         cells = [row.cell(name) for row in rows]
         is_of_labels = {cell.lower() for cell in set(cells)} <= YES | NO and _differ(of_one_image, name)
         cancelling = _cancelling(title, set(cells), is_of_labels=is_of_labels)
-        pairs = zip(cells, rows, strict=True) if cancelling else ()
-        found = [(cell, row) for cell, row in pairs if cell in cancelling and not _is_answered(row, cell)]
-        for cell, own in lists_by_key(
-            ("*" if len(cancelling) > MOST_NAMED else cell, row) for cell, row in found
-        ).items():
-            text = f"{own[0].at}{title} is {own[0].cell(name)!r}, which may cancel its label{_others(own)}"
-            yield Doubt(f"{title}={cell}", text, own)
+        yield from _about_cells(rows, title, cancelling, are_one=len(cancelling) > MOST_NAMED)
+        counts = Counter(cells)
+        remarks = _objections(counts, labels) or (set() if cancelling else _exceptions(title, counts))
+        if remarks and _follows_labels(rows, name, labels):
+            remarks = set()
+        remarks |= _named(title, counts, drop)
+        yield from (doubt._replace(is_remark=True) for doubt in _about_cells(rows, title, remarks - cancelling))
+
+
+def _about_cells(rows: Sequence[TableRow], title: str, cells: set[str], *, are_one: bool = False) -> Iterator[Doubt]:
+    """Yield a doubt for the rows with each of these cells in a column, or one for all of them."""
+    name = plain(title)
+    pairs = ((row.cell(name), row) for row in rows if cells)
+    found = [("*" if are_one else cell, row) for cell, row in pairs if cell in cells and not _is_answered(row, cell)]
+    for cell, own in lists_by_key(found).items():
+        text = f"{own[0].at}{title} is {own[0].cell(name)!r}, which may cancel its label{_others(own)}"
+        yield Doubt(f"{title}={cell}", text, own)
+
+
+def _named(title: str, cells: Collection[str], names: Collection[str]) -> set[str]:
+    """Return the cells of a column that these names of doubts mean."""
+    own = {name for name in map(reading, names) if name.startswith(reading(f"{title}="))}
+    return {cell for cell in cells if reading(f"{title}={cell}") in own} if own else set()
+
+
+def _objections(counts: Counter[str], labels: Sequence[str]) -> set[str]:
+    """Return the short remarks that speak of the label or begin by taking it back, if a minority of rows has them."""
+    if 2 * len(counts) > counts.total():  # names, measurements or free text
+        return set()
+    titles = {word for title in labels for word in _words(title).split()}
+    found = {cell for cell in counts if _is_objection(cell, titles)}
+    return found if 2 * sum(counts[cell] for cell in found) < counts.total() else set()
+
+
+def _is_objection(cell: str, titles: Collection[str]) -> bool:
+    words = [word for word in _words(cell).split() if not word.isdecimal()]
+    if len(words) > LONGEST_REMARK or _approves(cell):
+        return False
+    if MISTAKE.search(" ".join(words)) or (words[1:] and any("label" in word for word in words)):
+        return not has_folders(cell)
+    rest = FILLERS.sub("", " ".join(word for word in words if word not in titles)).strip()
+    return bool(re.match(rf"(?:{CANCELS.pattern})(ly)?\b", rest))
+
+
+def _exceptions(title: str, counts: Counter[str]) -> set[str]:
+    """Return the unusual cells of a column in which somebody has checked the rows, whatever their words are.
+
+    Most cells of such a column are empty or the same. Its title, that usual cell, or numbered codes show the check.
+    """
+    usual, count = next(iter(counts.most_common(1)), ("", 0))
+    if 2 * count <= counts.total():
+        return set()
+    others = counts.keys() - {usual, ""}
+    if MISTAKE.search(_words(title)):
+        return {cell for cell in others if not _says_no(cell)}
+    is_check = CHECKS.fullmatch(_subject(title)) or CHECKS.fullmatch(_subject(usual))
+    are_codes = not usual and all(map(CODE.fullmatch, others))
+    if len(others) > MOST_VERDICTS or not (is_check or are_codes):
+        return set()
+    return {cell for cell in others if _subject(cell) and not _approves(cell)}
+
+
+def _follows_labels(rows: Sequence[TableRow], name: str, labels: Sequence[str]) -> bool:
+    """Whether a column only says in other words what the labels say."""
+    names = list(map(plain, labels))
+    pairs = {(tuple(map(row.cell, names)), row.cell(name)) for row in rows}
+    return 2 * len(pairs) <= len(rows) and len(pairs) == len(dict(pairs))
+
+
+def _approves(cell: str) -> bool:
+    return cell.lower() in YES or bool(CONFIRMS.fullmatch(_subject(cell)))
+
+
+def _subject(text: str) -> str:
+    """Return the words of a title or a cell without numbers and FILLERS."""
+    return FILLERS.sub("", re.sub(r"\b\d+\b", "", _words(text)).strip()).strip()
 
 
 def _is_answered(row: TableRow, cell: str) -> bool:

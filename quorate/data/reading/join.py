@@ -3,6 +3,7 @@
 import os
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -33,7 +34,7 @@ from quorate.data.reading.tables import (
     plain,
     raise_row_errors,
 )
-from quorate.data.reading.unsure import Unsure
+from quorate.data.reading.unsure import FOREIGN_PATHS, Unsure
 from quorate.schemas.errors import DataError
 from quorate.schemas.skipped_errors import is_skipping, raise_or_skip
 
@@ -61,6 +62,7 @@ class JoinedTable:
     index: the images; without any, the keys of a main table are paths. values: those of the field `join.matches`.
     matching: whether a key must be a path. all_rows: in the order of the files.
     errors: the rows that are broken. doubts: the keys for each kind in DOUBTS.
+    unsettled: warnings that the user should answer.
     """
 
     def __init__(
@@ -79,6 +81,7 @@ class JoinedTable:
         self.all_rows: list[TableRow] = []
         self.errors: RowErrors = []
         self.doubts = defaultdict[str, list[str]](list)
+        self.unsettled: list[Finding] = []
         self._pattern = ""
         self._key_names = list(map(plain, join.key))
         self._images_by_value = lists_by_key(zip(map(key_of, values), index.images, strict=False))
@@ -108,6 +111,8 @@ class JoinedTable:
             self.rows |= {path: self._closest(rows, path) for path, rows in self.rows.items() if len(rows) > 1}
         if self._matching == "ask" and self._unmatched and self._index.images:
             self._ask_for_names()
+        if self._matching == "warn" and not self.join.matches:
+            self._warn_of_paths(keyed)
         return self
 
     def drop(self, rows: Iterable[TableRow]) -> list[str]:
@@ -122,24 +127,53 @@ class JoinedTable:
     def _searches(self, file: TableFile) -> bool:
         """Whether the keys of a table are looked up, and are not paths."""
         has_unique_names = isinstance(file.text, NamedTable) and file.text.export.has_unique_names
-        is_allowed = self._matching in ("name", "lenient") or (has_unique_names and self._matching == "ask")
+        is_allowed = self._matching in ("name", "warn", "lenient") or (has_unique_names and self._matching == "ask")
         return bool(self.join.matches) or (is_allowed and bool(self._index.images))
 
     def _ask_for_names(self) -> None:
         """Raise Unsure if a row whose path leads nowhere has the name of an image."""
         search = JoinedTable(self.join.model_copy(update={"any_extension": True}), self._index).add(self.files)
-        namesakes = search._image_of_each_row()
-        if rows := [row for row in self._unmatched if (row.table, row.number) in namesakes]:
-            row = rows[0]
-            found = f"{namesakes[row.table, row.number]} has that name"
-            others = f"; {len(rows):,} rows are like this" if rows[1:] else ""
-            message = f"{row.at}no image has the path {self._key_of_row(row)!r}, but {found}{others}"
-            readings = [({"match": "name"}, "take such images"), ({"match": "path"}, "count these as missing")]
-            raise_or_skip(Unsure(message, readings))
+        has_paths = any(path in self._index.images for path in self.rows)
+        if unsure := search._about_names(self._unmatched, has_paths=has_paths):
+            raise_or_skip(unsure)
+
+    def _warn_of_paths(self, keyed: Sequence[tuple[TableFile, Mapping[str, list[TableRow]]]]) -> None:
+        """Add a warning if a row has got an image by its name, although its path leads into other folders."""
+        foreign, has_paths = list[TableRow](), False
+        for file, rows in keyed:
+            found = ByPath(rows, file.text.file.parent, self._index, any_extension=True).found
+            missing = (key for key in rows if not found[key] and self._has_other_folders(key))
+            foreign += [row for key in missing for row in rows[key]]
+            has_paths |= any(found.values())
+        if foreign and (unsure := self._about_names(foreign, has_paths=has_paths)):
+            cure = f"add `match: path` to the entry {self._pattern} in `tables`" if has_paths else "correct its paths"
+            fix = f"if the table means these images, add `match: name` to data.params; otherwise {cure}"
+            self.unsettled.append(replace(unsure.as_warning(FOREIGN_PATHS), fix=fix, paths=[self._pattern]))
+
+    def _has_other_folders(self, key: str) -> bool:
+        """Whether a key is more than the end of an image's path."""
+        folders = key.replace("\\", "/").removeprefix("./").split("/")[:-1]
+        return bool(folders) and all(shared_folders(folders, path) < len(folders) for path in self._index.named(key))
+
+    def _about_names(self, without_path: Sequence[TableRow], *, has_paths: bool) -> Unsure | None:
+        """Return the doubt about those of these rows that have found an image. has_paths: other rows need no search."""
+        namesakes = self._image_of_each_row()
+        if not (rows := [row for row in without_path if (row.table, row.number) in namesakes]):
+            return None
+        row = rows[0]
+        found = f"{namesakes[row.table, row.number]} has that name"
+        others = f"; {len(rows):,} rows are like this" if rows[1:] else ""
+        message = f"{row.at}no image has the path {self._written_key(row)!r}, but {found}{others}"
+        if not has_paths:
+            return Unsure(message, [({"match": "name"}, "take such images; if it means others, correct the table")])
+        return Unsure(message, [({"match": "name"}, "take such images"), ({"match": "path"}, "count these as missing")])
+
+    def _written_key(self, row: TableRow) -> str:
+        return "/".join(filter(None, map(row.cell, self._key_names)))
 
     def _image_of_each_row(self) -> dict[tuple[TableFile, int], str]:
         """By its table and its number. An ambiguous row gets the first of its images."""
-        ambiguous = {key: self._index.named(key) or [key] for key in self.doubts["ambiguous rows"]}
+        ambiguous = {key: self._index.named(key) or [key] for key in self.doubts.get("ambiguous rows", ())}
         keys = {(row.table, row.number): self._key_of_row(row) for row in self.all_rows if ambiguous}
         found = {(row.table, row.number): path for path, rows in self.rows.items() for row in rows}
         return found | {place: ambiguous[key][0] for place, key in keys.items() if key in ambiguous}
@@ -157,6 +191,7 @@ class JoinedTable:
     def findings(self, titles: Sequence[str] = (), filled: Sequence[str] = ()) -> Iterator[Finding]:
         """Warnings on the rows that may not have found the right images, and those of `sheet_findings`."""
         yield from sheet_findings(self.all_rows, [*self.join.key, *titles], filled)
+        yield from self.unsettled
         name = self._pattern or self.files[0].text.file.name
         for kind, keys in self.doubts.items():
             yield Finding(kind, f"{name}: {len(keys):,} of its rows {DOUBTS[kind]}, such as {keys[0]}")
@@ -210,7 +245,7 @@ class JoinedTable:
 
     def _key(self, cells: Sequence[str]) -> str:
         if self.join.matches or len(cells) == 1:
-            return " ".join(cells)
+            return " ".join(cells).removeprefix(self.join.prefix)
         if self._matching in ("ask", "path"):
             return "/".join(filter(None, cells))
         return self._index.completed(cells[-1], cells[:-1])

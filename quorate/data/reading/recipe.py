@@ -95,10 +95,14 @@ class Recipe:
         return list(needed_tables([*names, *({MAIN} & self.tables.keys())], self.tables))
 
     def matching(self, table: str | None = None) -> Matching:
-        """How the rows of a table, or of a split list, find their images. Only those with labels need paths."""
+        """How the rows of a table, or of a split list, find their images."""
         if self.lenient:
             return "lenient"
-        return (self.match or "ask") if table in self.label_tables else "name"
+        if table is None:
+            return "name"
+        if table in self.label_tables:
+            return self.tables[table].match or self.match or "ask"
+        return self.tables[table].match or ("name" if self.match == "name" else "warn")
 
     @property
     def target(self) -> str:

@@ -17,8 +17,11 @@ from quorate.data.reading.table_scope import ImagesByKey
 Match = Literal["path", "name"]
 """The user's choice. With `path`, a row whose path leads to no image is missing. With `name`, it is searched for."""
 
-Matching = Match | Literal["ask", "lenient"]
-"""`ask` takes paths, but stops if names would find more. `lenient` takes any name, and ignores formats and hashes."""
+Matching = Match | Literal["ask", "warn", "lenient"]
+"""`ask` takes paths, but stops if names would find more. `warn` takes names, but reports a path that leads elsewhere.
+
+`lenient` takes any name, and ignores formats and hashes.
+"""
 
 _SHA256 = re.compile(r"[0-9a-f]{64}")
 _ABSOLUTE = re.compile(r"[/\\~]|[a-zA-Z]+:")

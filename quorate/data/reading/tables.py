@@ -1,5 +1,6 @@
 """Opens the tables of a recipe, and finds rows that are broken."""
 
+import operator
 import re
 import unicodedata
 from collections import Counter
@@ -19,6 +20,7 @@ from quorate.data.reading.formats.captions import IMAGE, BrokenJson
 from quorate.data.reading.group_rules import as_tuple
 from quorate.data.reading.layouts import matching_files
 from quorate.data.reading.path_patterns import Fields
+from quorate.data.reading.row_images import Match
 from quorate.infra.formats import json_tables
 from quorate.infra.formats.tables import (
     ALL_SEPARATORS,
@@ -57,6 +59,7 @@ class Join(Frozen):
     matches: the field that has these keys or numbers; None if the last key names an image, and others its folders.
     skip_tables: the paths from the root of files that the pattern matches, but that are not read.
     any_extension: `7.dcm` also names `7.png`, unless another row does.
+    match: whether a row may name its image by name alone. prefix: the start of each key, which `matches` lacks.
     """
 
     key: Annotated[tuple[str, ...], BeforeValidator(as_tuple)] = ()
@@ -66,6 +69,8 @@ class Join(Frozen):
     encoding: Annotated[str, AfterValidator(text_encoding)] | None = None
     skip_tables: tuple[str, ...] = Field(default=(), exclude_if=lambda names: not names)
     any_extension: bool = Field(default=False, exclude_if=lambda is_set: not is_set)
+    match: Match | None = Field(default=None, exclude_if=operator.not_)
+    prefix: str = Field(default="", exclude_if=operator.not_)
 
     @model_validator(mode="after")
     def _check_key(self) -> Self:

@@ -9,11 +9,11 @@ from quorate.data.images import Images
 from quorate.data.reading.cells import are_marks
 from quorate.data.reading.name_words import stem, words
 from quorate.data.reading.part_names import part_named, parts_of, parts_within
-from quorate.data.reading.tables import is_group_name
+from quorate.data.reading.tables import is_group_name, plain
 from quorate.discovery.check.trial import Trial
 from quorate.discovery.options import Option, either
 from quorate.discovery.propose.class_answers import class_answers
-from quorate.discovery.propose.columns import divide_alike
+from quorate.discovery.propose.columns import NO_LABEL_NAMES, ROLE_NAMES, divide_alike
 from quorate.discovery.propose.fields import (
     DIGIT,
     MOST_CLASSES,
@@ -34,6 +34,9 @@ FEWEST_NAMES = 40
 """Fewer names that repeat are probably views or positions, such as `left`."""
 
 LIKE_TEST = re.compile(r"(validat(e|ing)|evaluat(e|ing)|h[eo]ld[ _-]?out|unseen)(?![a-z])", re.IGNORECASE)
+
+FEW_VALUES = 8
+"""A column with more values and no title for labels probably has ages, dates or ids."""
 
 MANY = 0.2
 """A table that names this share of the number of images may be the real data, beside copies and crops."""
@@ -92,15 +95,56 @@ def _with_the_same_names(images: Images) -> Iterator[Finding]:
             return
 
 
+def _unused_columns(files: Files) -> list[ColumnField]:
+    return [
+        own for own in class_candidates(files.fields) if isinstance(own, ColumnField) and _may_have_labels(own, files)
+    ]
+
+
+def unread_labels(trial: Trial, files: Files) -> list[ColumnField]:
+    """Return the columns that may have the classes, if these were preselected from the paths.
+
+    Many tables only describe the images. A column counts if its title names labels, or if it is all that a table says.
+    """
+    if not (trial.reading.is_folder and trial.images.classes):
+        return []
+    columns = [own for own in _unused_columns(files) if not own.source.table.startswith("../")]
+    titled = _disagreeing([own for own in columns if label_rank(own.title)], trial.images, files)
+    found = titled or [own for own in _disagreeing(columns, trial.images, files) if _is_list_of_labels(own, files)]
+    read = files.for_images(found, trial.images)
+    return [own for own, values in zip(found, read, strict=True) if not _follows_folders(values, trial)]
+
+
+def _is_list_of_labels(column: ColumnField, files: Files) -> bool:
+    """Whether a table says only one thing: about whole patients or studies, or without a title that explains it."""
+    said = [own for own in files.columns if own.source.table == column.source.table and not _has_other_role(own)]
+    is_vague = column.join.matches or not column.join.header
+    return bool(is_vague) and len(column.counts) <= FEW_VALUES and [own.source for own in said] == [column.source]
+
+
+def _has_other_role(column: ColumnField) -> bool:
+    title = plain(column.title)
+    has_role = is_group_name(title) or any(name.fullmatch(title) for name in ROLE_NAMES.values())
+    return has_role or column.gives_split or title in NO_LABEL_NAMES
+
+
+def _follows_folders(column: ColumnField, trial: Trial) -> bool:
+    """Whether a column describes the classes or the owners, such as the family of each species."""
+    images = trial.images
+    folders: list[Sequence[object]] = [images.labels.tolist(), images.clients or images.domains]
+    pairs = ({pair for pair in zip(own, column.values, strict=True) if pair[1]} for own in folders)
+    return any(len(own) == len(dict(own)) for own in pairs)
+
+
 def _other_classes(trial: Trial, files: Files) -> Iterator[Finding]:
     """Offer the columns that may have the classes, if paths or several columns with 0 and 1 were preselected."""
     recipe = trial.reading.recipe
-    columns = [field for field in class_candidates(files.fields) if isinstance(field, ColumnField)]
     if trial.reading.is_folder:
         text = "the classes come from the paths, but a table may have them"
-        columns = _disagreeing([own for own in columns if _may_have_labels(own, files)], trial.images, files)
+        columns = _disagreeing(_unused_columns(files), trial.images, files)
     elif recipe.flags and recipe.target == "labels":
         text = "the columns with 0 and 1 are taken as labels, but another may have the classes"
+        columns = [field for field in class_candidates(files.fields) if isinstance(field, ColumnField)]
         columns = [own for own in columns if not (are_marks(own.counts) or any(map(DIGIT.search, own.counts)))]
     else:
         return

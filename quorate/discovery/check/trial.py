@@ -9,12 +9,15 @@ import numpy as np
 from quorate.data.findings import Finding
 from quorate.data.images import Images
 from quorate.data.reading.data_params import data_of
+from quorate.data.reading.field_values import FieldValues
+from quorate.data.reading.fields import columns_in
 from quorate.data.reading.part_names import part_named
-from quorate.data.reading.unsure import Unsure
+from quorate.data.reading.recipe import Recipe
+from quorate.data.reading.unsure import FOREIGN_PATHS, Unsure
 from quorate.data.splitting.owners import Owners, owners_of, read_images
 from quorate.discovery.check.doubts import doubts_of, dropped
 from quorate.discovery.check.odd_cells import odd_cells
-from quorate.discovery.options import asking
+from quorate.discovery.options import Option, Question, asking
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.groups import count_groups, with_named_groups
 from quorate.discovery.propose.renames import rename_patterns, with_patterns_applied
@@ -95,7 +98,42 @@ def read(reading: Reading, cache: Path) -> tuple[Data, Images]:
 
 
 def read_with_groups(reading: Reading, files: Files, cache: Path) -> tuple[Reading, Data, Images]:
-    """As `read`, with the patterns of `--rename`, and with preselected groups if none are chosen. Raises DataError."""
+    """As `read`, with the patterns of `--rename`, and with preselected groups if none are chosen.
+
+    Raises DataError, and Question for the warnings that the user must answer.
+    """
+    reading, data, images = _grouped(reading, files, cache)
+    foreign = [name for own in images.findings if own.kind == FOREIGN_PATHS for name in own.paths]
+    if foreign and files.choices.match == "path":
+        tables = reading.recipe.tables
+        answered = {name: tables[name].model_copy(update={"match": "path"}) for name in foreign}
+        reading = reading.with_recipe(tables={**tables, **answered})
+        data, images = read(reading, cache)
+    findings = [*images.findings, *_without_plain_names(reading.recipe, files)]
+    if finding := next((own for own in findings if own.readings), None):
+        raise _question(finding, reading, files.choices)
+    return reading, data, images
+
+
+def _without_plain_names(recipe: Recipe, files: Files) -> list[Finding]:
+    """Return the warnings that `match: name` hides, if only the plain names of the labels have led to it."""
+    if files.choices.match or not recipe.match:
+        return []
+    values = FieldValues(files.tables.all_images, recipe.tables, matching=replace(recipe, match=None).matching)
+    others = (name for name, join in recipe.tables.items() if not (name in recipe.label_tables or join.matches))
+    return [finding for name in others for finding in values.table(name).unsettled]
+
+
+def _question(finding: Finding, reading: Reading, choices: Choices) -> Question:
+    """Return the question about a warning. The user may also refuse the groups that were preselected from its table."""
+    answers = [(Option(**params), does) for params, does in finding.readings]
+    tables = {column.table for column in columns_in(*reading.recipe.roles.get("group", ()))}
+    if "group" not in choices.roles and not tables.isdisjoint(finding.paths):
+        answers.append((Option(roles={"group": ()}), "take no groups"))
+    return Question(finding.text, answers)
+
+
+def _grouped(reading: Reading, files: Files, cache: Path) -> tuple[Reading, Data, Images]:
     choices = files.choices
     data, images = read(reading, cache)
     if rename_patterns(choices.classes, reading.classes):

@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -70,6 +70,19 @@ class JoinSearch:
             title, *rows = (key_of(" ".join(row)) for row in zip(*(cells[i] for i in key), strict=True))
             if title not in keys and len(keys.intersection(rows)) >= SOME * len(keys):
                 return Join(key=tuple(cells[i][0] for i in key), matches="name", encoding=self._encoding)
+        return None
+
+    def to_folders(self, folders: Collection[str]) -> Join | None:
+        """The join by a column with the paths of some of these folders, such as those of studies."""
+        for sheet, column in self._columns():
+            cells = sample(sheet.values(column))
+            places = [_place_of(cell, folders) for cell in cells]
+            place, count = Counter(places).most_common(1)[0]
+            if place and count > 1 and 2 * count > len(cells):
+                prefix, depth = place
+                levels = "+".join(f"folder{level}" for level in range(1, depth + 1))
+                join = self._join(sheet, column, levels, is_known=bool(places[0]))
+                return join.model_copy(update={"prefix": prefix})
         return None
 
     def to_fields(self, targets: Sequence[Field], *, may_be_part: bool) -> Join | None:
@@ -158,6 +171,15 @@ def _sheet(file: Path, encoding: str | None, separators: Sequence[str]) -> Sheet
     if separators == [" "] and min(map(len, rows), default=0) == 2:
         rows = [[cells[0], " ".join(cells[1:])] for cells in rows]
     return Sheet(file, numbered(max(map(len, rows), default=0)), rows)
+
+
+def _place_of(cell: str, folders: Collection[str]) -> tuple[str, int] | None:
+    """For a path that ends in one of these folders: what stands before that folder, and its depth."""
+    path = cell.replace("\\", "/").rstrip("/")
+    if "/" not in path:
+        return None
+    starts = [0, *(slash.end() for slash in re.finditer("/", path))]
+    return next(((cell[:start], path.count("/", start) + 1) for start in starts if path[start:] in folders), None)
 
 
 def _folder_above(

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from itertools import islice
 from pathlib import Path
 from posixpath import basename, dirname
@@ -115,7 +115,13 @@ class JoinedFields:
         if search.is_list and not names_part and (join := search.by_row_numbers(numbers)):
             return join  # the names of numbered classes
         join = search.to_fields([*targets, *self._paths.common], may_be_part=is_named or names_part)
-        return join or search.by_row_numbers(numbers | self._numbers_beside(table))
+        return join or search.to_folders(self._folders) or search.by_row_numbers(numbers | self._numbers_beside(table))
+
+    @cached_property
+    def _folders(self) -> set[str]:
+        """The folders that contain images, at any depth."""
+        lowest = set(map(dirname, self._tree.images))
+        return {folder.rsplit("/", up)[0] for folder in lowest for up in range(folder.count("/") + 1)}
 
     def _numbers_beside(self, table: str) -> dict[str, set[str]]:
         """The keys of each field of the paths that has numbers, in the folder of a table if that has images."""

@@ -34,9 +34,11 @@ class Row:
     rival: str = ""
     part: Part | None = None
 
-    def question(self, table: Path) -> DataError:
-        """Asks which folder the table means."""
-        answers = [*_as_layouts(self.path, self.rival), (Option(match="path"), "neither: its file is missing")]
+    def question(self, table: Path, *, has_paths: bool) -> DataError:
+        """Asks which folder the table means. has_paths: some of its rows have the path of an image."""
+        answers = _as_layouts(self.path, self.rival)
+        if has_paths:
+            answers.append((Option(match="path"), "neither: its file is missing"))
         return Question(f"{table}: a row may mean {self.path} or {self.rival}", answers)
 
 

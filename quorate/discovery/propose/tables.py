@@ -30,6 +30,7 @@ from quorate.discovery.propose.table_rows import Row, parts_in, rows_of
 from quorate.discovery.propose.titles import title_of
 from quorate.discovery.reading import Choices, Reading
 from quorate.infra.formats.tables import WrongEncoding
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import DataError
 
 TABLE_NAME = re.compile(r".*\.(csv|tsv|txt|lst|xls[xmb]?|ods)|.*results_\d+\.token", re.IGNORECASE)
@@ -192,8 +193,20 @@ class TableSearch:
             labels={} if "caption" in recipe.roles or first.is_review else {row.path: row.label for row in rows},
             is_titled=first.is_titled,
             score=labelling or _score(first, rows, levels, has_fields=bool(fields)),
-            question=next((row.question(file) for row in rows if row.rival), None) or first.question(),
+            question=self._about_rows(file, rows, tables) or first.question(),
         )
+
+    def _about_rows(
+        self, file: Path, rows: Sequence[Row], tables: Sequence[tuple[Columns, Fields]]
+    ) -> DataError | None:
+        """Return the error for tables of which no row has an image, or the question about a row that has two."""
+        if not rows and self.choices.match == "path":
+            hint = advise("correct the paths, or write {}", Flag("match", "name"))
+            return DataError(f"{file}: no row has the path of an image", hint=hint)
+        if not (row := next((row for row in rows if row.rival), None)):
+            return None
+        by_path = (own for columns, fields in tables for own in rows_of(columns, fields, self.index, "path"))
+        return row.question(file, has_paths=any(by_path))
 
     def _read(self, file: Path, encoding: str | None) -> Columns | None:
         sheet = read_sheet(file, self.index, encoding, self.choices.columns.get("path"))

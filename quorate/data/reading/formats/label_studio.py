@@ -14,6 +14,9 @@ from quorate.schemas.errors import DataError
 ADDRESS = re.compile(r"(?:https?://[^/]+)?/data/(?:(?:local-files/)?\?d=(?P<local>.*)|upload/.*)")
 """How it names a local file, whose path is percent-encoded, or an uploaded one, which has lost its folders."""
 
+UPLOADS = r"(?:https?://[^/]+)?/data/upload/(?:\d+/)?"
+"""Where it keeps the uploaded files of a project."""
+
 BOOKKEEPING = {"id", "annotation_id", "annotator", "created_at", "updated_at", "lead_time"}
 
 PREFILLED = re.compile(r"label|class|predict", re.IGNORECASE)
@@ -28,7 +31,7 @@ def read(document: Document) -> Export | None:
         return None
     records, controls = _of_tasks(document, image) if is_full else _of_rows(document.records, image)
     records = [record and record | {image: _path(record.get(image))} for record in records]
-    return Export("Label Studio", records, image, _label_key(controls, records))
+    return Export("Label Studio", records, image, _label_key(controls, records), prefix=UPLOADS)
 
 
 def _of_rows(rows: list[Record], image: str) -> tuple[list[Record], set[str]]:

@@ -1,0 +1,301 @@
+"""What `init` decides alone about the names in a table, what it asks, and which answers it offers."""
+
+import json
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+import quorate
+from quorate.cli.init import init
+from quorate.data.reading.unsure import Unsure, foreign_paths
+from quorate.discovery.options import Option, Question
+from quorate.schemas.errors import DataError
+from tests.support.layouts import answered, found_unasked, photos, table, texts
+from tests.support.reading import read_data, read_table
+
+PETS = ("cat", "dog")
+NUMBERS = range(20)
+TRUTH = {f"x{i}.png": PETS[i % 2] for i in NUMBERS}
+
+
+@pytest.fixture(autouse=True)
+def _here(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def labels(result):
+    return {path.name: name for path, name in result.labels().items()}
+
+
+def write(cell="x{}.png", numbers=NUMBERS, file="data/train.csv"):
+    table(file, "image_id,label", *(f"{cell.format(i)},{PETS[i % 2]}" for i in numbers))
+
+
+def offered(*words):
+    with pytest.raises(Question) as asked:
+        found_unasked(*words)
+    return [option for option, _ in asked.value.answers]
+
+
+@pytest.mark.parametrize(("cell", "source"), [("x{}.png", "data"), ("x{}", "data/train.csv"), ("X{}.PNG", "data")])
+def test_plain_names_are_matched_by_init_but_never_by_a_run(cell, source):
+    photos("data/train_images/x{i}.png", i=NUMBERS)
+    write(cell)
+    result = found_unasked(source)
+    assert (labels(result), result.params["match"]) == (TRUTH, "name")
+    with pytest.raises(Unsure, match="match: name"):
+        read_table("data/train.csv", root="data", key="image_id", roles={"class": "label"})
+
+
+def test_the_unlabelled_test_of_a_competition_need_not_be_covered():
+    photos("data/train/x{i}.png", i=NUMBERS)
+    photos("data/test/y{i}.png", i=range(30))
+    write(file="data/labels.csv")
+    assert labels(found_unasked("data")) == TRUTH
+
+
+def test_plain_names_in_a_further_table_of_labels_are_matched_too():
+    photos("data/scans/x{i}.png", i=NUMBERS)
+    texts("data/kinds.json", json.dumps(TRUTH))
+    assert labels(found_unasked("data", "--role", "class=kinds.json:value")) == TRUTH
+
+
+@pytest.mark.parametrize(
+    ("images", "others", "numbers"),
+    [
+        ("data/scans/x{i}.png", (), range(10)),
+        ("data/scans/x{i}.png", (), range(22)),
+        ("data/scans/x{i}.png", ("data/x20.png",), range(21)),
+        ("data/scans/x{i}.png", ("data/older/x3.png",), NUMBERS),
+    ],
+    ids=["half are covered", "a row fits none", "a row is a path", "a row fits two"],
+)
+def test_names_that_are_not_plain_are_asked_about(images, others, numbers):
+    photos(images, i=NUMBERS)
+    for path in others:
+        photos(path, (9, 9))
+    write(numbers=numbers)
+    options = offered("data")
+    assert options[0].match == "name"
+    assert (Option(match="path") in options) == ("data/x20.png" in others)
+
+
+def test_the_captions_of_coco_need_no_option():
+    photos("data/train2017/t{i}.png", i=range(30))
+    photos("data/val2017/x{i}.png", i=NUMBERS)
+    images = [{"id": i, "file_name": f"x{i}.png"} for i in NUMBERS]
+    notes = [{"id": i, "image_id": i, "caption": f"a pet on sofa number {i}"} for i in NUMBERS]
+    texts("data/annotations/captions_val2017.json", json.dumps({"images": images, "annotations": notes}))
+    images = found_unasked("data").images
+    assert {path.name: own for path, own in zip(images.paths, images.texts, strict=True)} == {
+        f"x{i}.png": (f"a pet on sofa number {i}",) for i in NUMBERS
+    }
+
+
+def test_label_studio_knows_the_prefix_of_its_uploads():
+    photos("data/scans/x{i}.png", i=NUMBERS)
+    rows = [f"{i + 1},/data/upload/3/{i:08x}-x{i}.png,{PETS[i % 2]}" for i in NUMBERS]
+    table("data/export.csv", "annotation_id,image,choice", *rows)
+    assert labels(found_unasked("data")) == TRUTH
+    table("data/export.csv", "annotation_id,image,choice", *rows, "21,/data/upload/3/ffffffff-x0.png,cat")
+    assert offered("data") == [Option(match="name")]
+
+
+def test_match_path_says_that_it_leaves_nothing():
+    photos("data/train_images/x{i}.png", i=NUMBERS)
+    photos("data/test_images/77.png")
+    write()
+    with pytest.raises(DataError, match=r"train\.csv: no row .*--match name"):
+        found_unasked("data", "--match", "path")
+
+
+def write_patients(cell):
+    table("data/patients.csv", "file,patient", *(f"{cell(i)},P{i // 2}" for i in NUMBERS))
+
+
+def draw_classes():
+    for i in NUMBERS:
+        photos(f"data/images/{PETS[i // 10]}/x{i}.png")
+
+
+def test_patients_of_other_folders_are_asked_about():
+    draw_classes()
+    write_patients(lambda i: f"other_study/2019/x{i}.png")
+    assert offered("data") == [Option(match="name"), Option(roles={"group": ()})]
+    result = found_unasked("data", "--match", "name")
+    assert len(set(result.images.groups)) == 10
+    assert not foreign_paths(result.images.findings)
+    assert not found_unasked("data", "--role", "group=").images.groups
+
+
+def test_a_run_that_began_with_such_patients_keeps_them_but_no_new_one_may():
+    draw_classes()
+    write_patients(lambda i: f"other_study/x{i}.png")
+    tables = {"patients.csv": {"key": "file"}}
+    params = {"root": "data", "layout": ["images/{class}/*"], "roles": {"group": "patients.csv:patient"}}
+    for match in (None, "path"):
+        images = read_data("folder", match=match, tables=tables, **params)
+        assert len(set(images.groups)) == 10
+        (error,) = foreign_paths(images.findings)
+        assert "other_study/x0.png" in str(error)
+        assert "match: name" in str(error)
+
+
+def test_match_path_leaves_out_only_the_patients_of_other_folders():
+    draw_classes()
+    write_patients(lambda i: f"images/{PETS[i // 10]}/x{i}.png" if i > 1 else f"other_study/x{i}.png")
+    images = found_unasked("data", "--match", "path").images
+    assert {path.name for path, group in zip(images.paths, images.groups, strict=True) if not group} == {
+        "x0.png",
+        "x1.png",
+    }
+
+
+def test_plain_names_of_the_labels_do_not_answer_for_the_patients():
+    photos("data/scans/x{i}.png", i=NUMBERS)
+    write()
+    write_patients(lambda i: f"other_study/x{i}.png")
+    with pytest.raises(Question, match=r"patients\.csv.*other_study/x0\.png"):
+        found_unasked("data", "--role", "group=patients.csv:patient")
+
+
+@pytest.mark.parametrize("cell", ["x{i}.png", "{pet}/x{i}.png", "../data/images/{pet}/x{i}.png"])
+def test_patients_with_names_or_the_ends_of_their_paths_need_no_option(cell):
+    draw_classes()
+    write_patients(lambda i: cell.format(i=i, pet=PETS[i // 10]))
+    assert len(set(found_unasked("data").images.groups)) == 10
+
+
+def three_questions():
+    photos("data/scans/x{i}.png", i=NUMBERS)
+    rows = (f"old/x{i}.png,{PETS[i % 2] if i > 1 else 'unknown'},{'done' if i < 18 else 'rejected'}" for i in NUMBERS)
+    table("data/labels.csv", "path,label,status", *rows)
+
+
+@pytest.mark.slow
+def test_all_open_questions_are_shown_at_once():
+    three_questions()
+    said = CliRunner().invoke(init, ["data"]).stderr.partition("3 questions")[2]
+    for option in ("--match name", "--drop status=rejected", "--keep status=rejected", "--keep unknown"):
+        assert option in said
+    assert len(found_unasked("data", "--match", "name", "--drop", "status=rejected", "--keep", "unknown").images) == 18
+    with pytest.raises(Question, match=r"match='name'.*drop=\[?'status=rejected'.*keep=\[?'unknown'"):
+        quorate.init("data")
+
+
+def test_no_answer_drops_all_rows():
+    photos("data/x{i}.png", i=NUMBERS)
+    table("data/labels.csv", "path,label,status", *(f"{name},{pet},pending" for name, pet in TRUTH.items()))
+    assert offered("data") == [Option(keep=("status=pending",))]
+    rows = (f"x{i}.png,{PETS[i % 2]},{'pending' if i > 1 else 'rejected'}" for i in NUMBERS)
+    table("data/labels.csv", "path,label,status", *rows)
+    assert len(answered("data").images) == 18
+
+
+def with_remarks(title, usual, odd, other=None):
+    photos("data/x{i}.png", i=NUMBERS)
+    cells = {3: odd, 4: odd} | ({7: other, 8: other} if other else {})
+    table("data/labels.csv", f"path,label,{title}", *(f"x{i}.png,{PETS[i % 2]},{cells.get(i, usual)}" for i in NUMBERS))
+
+
+@pytest.mark.parametrize(
+    ("title", "usual", "odd", "other"),
+    [
+        ("qc", "", "3 Wrongly labelled", "1 Diagnostic"),
+        ("comment", "", "possibly mislabeled", "ruler"),
+        ("note", "", "Excluded (duplicate)", None),
+        ("remark", "fine", "label unclear", "label confirmed"),
+        ("Prüfung", "", "2 Diagnose falsch", None),
+        ("review", "", "mauvais", "ok"),
+        ("second look", "correct", "mismatch", None),
+        ("is_mislabeled", "False", "True", None),
+    ],
+)
+def test_a_remark_that_may_take_a_label_back_is_asked_about(title, usual, odd, other):
+    with_remarks(title, usual, odd, other)
+    assert offered("data") == [Option(drop=(f"{title}={odd}",)), Option(keep=(f"{title}={odd}",))]
+    assert TRUTH.keys() - labels(answered("data")) == {"x3.png", "x4.png"}
+    kept = answered("data", answer=1)
+    assert (labels(kept), kept.kinds & {"remarks"}) == (TRUTH, set())
+
+
+def test_a_dropped_remark_stays_out_when_most_rows_get_it():
+    with_remarks("qc", "3 Wrongly labelled", "")
+    assert {path.name for path in read_table("data/labels.csv", drop=["qc=3 Wrongly labelled"]).paths} == {
+        "x3.png",
+        "x4.png",
+    }
+
+
+def test_an_experiment_without_an_answer_reads_such_rows_and_warns():
+    with_remarks("qc", "", "3 Wrongly labelled")
+    images = read_table("data/labels.csv")
+    assert len(images) == 20
+    assert "qc=3 Wrongly labelled" in images.warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("title", "usual", "odd"),
+    [
+        ("artifact", "", "ruler"),
+        ("status", "alive", "dead"),
+        ("dx_type", "histo", "single image expert consensus"),
+        ("label_source", "expert", "crowd"),
+        ("mask", "", "labels/7.txt"),
+        ("stage", "1 early", "2 late"),
+        ("qc", "", "ok"),
+    ],
+)
+def test_columns_that_describe_the_images_are_not_asked_about(title, usual, odd):
+    with_remarks(title, usual, odd)
+    assert labels(found_unasked("data", "--column", "label=label")) == TRUTH
+
+
+def draw_studies():
+    """Return the finding of each study. It does not follow from the body part."""
+    studies = {f"{('WRIST', 'ELBOW')[i % 2]}/patient{i}/study{1 + i % 3}": str(i // 2 % 2) for i in NUMBERS}
+    photos("data/{study}/view{i}.png", study=studies, i=range(2))
+    return studies
+
+
+@pytest.mark.parametrize(
+    ("header", "key"),
+    [
+        ("", lambda study: f"MURA-v1/{study}/"),
+        ("study,abnormal", lambda study: study.replace("/", "\\")),
+        ("id,fracture", lambda study: study.split("/")[1]),
+    ],
+    ids=["paths from above", "backslashes", "patients"],
+)
+@pytest.mark.slow
+def test_folders_give_the_classes_only_on_request_if_a_table_says_something_about_each_study(header, key):
+    studies = draw_studies()
+    table("data/studies.csv", header, *(f"{key(study)},{finding}" for study, finding in studies.items()))
+    root = Path("data").absolute()
+    by_table = {path.parent.relative_to(root).as_posix(): name for path, name in answered("data").labels().items()}
+    assert by_table == studies
+    assert answered("data", answer=-1).images.classes == ("ELBOW", "WRIST")
+
+
+def test_a_column_for_the_body_part_does_not_hide_the_label():
+    rows = (f"{study},{study.split('/')[0]},{finding}" for study, finding in draw_studies().items())
+    table("data/studies.csv", "study,region,label", *rows)
+    assert answered("data").images.classes == ("0", "1")
+
+
+@pytest.mark.parametrize(
+    ("header", "row"),
+    [
+        ("patient,sex", "{patient},{mark}"),
+        ("patient,age,smoker", "{patient},4{i},{mark}"),
+        ("patient,region,smoker", "{patient},{part},{mark}"),
+        ("folder,size", "{part},{part}s"),
+    ],
+)
+def test_a_table_that_only_describes_the_patients_or_the_classes_is_not_asked_about(header, row):
+    photos("data/HAND/patient20/study1/view{i}.png", i=range(2))
+    cells = enumerate(study.split("/") for study in [*draw_studies(), "HAND/patient20/study1"])
+    rows = (row.format(part=part, patient=patient, i=i // 2, mark="ab"[i // 2 % 2]) for i, (part, patient, _) in cells)
+    table("data/about.csv", header, *dict.fromkeys(own.replace("HANDs", "WRISTs") for own in rows))
+    assert found_unasked("data").images.classes == ("ELBOW", "HAND", "WRIST")
