@@ -60,3 +60,18 @@ def test_a_bad_page_is_seen_by_a_count_and_does_not_prevent_clearing(store):
         store.count_by_kind()
     store.clear()
     assert store.count_by_kind() == {}
+
+
+@pytest.mark.parametrize("text", [b"CREATE TABLE", list(VALUES)[60].encode() + list(VALUES.values())[60]], ids=len)
+def test_a_byte_that_is_no_text_in_the_definition_or_a_key_is_mended(store, text):
+    store.path.write_bytes(store.path.read_bytes().replace(text, b"\xff" + text[1:]))
+    assert store.write(VALUES) == read(store) == VALUES
+
+
+def test_an_index_that_points_to_another_row_gives_no_wrong_value(store):
+    key = list(VALUES)[60]
+    data = store.path.read_bytes()
+    store.path.write_bytes(data.replace(key.encode() + bytes([61]), key.encode() + bytes([5])))  # the number of its row
+    with store.reading() as read_:
+        assert store.path.read_bytes() != data
+        assert read_([key], SIZE) == {key: VALUES[key]}

@@ -26,6 +26,9 @@ DAMAGE = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR)
 
 TABLE = "CREATE TABLE IF NOT EXISTS kept (key TEXT PRIMARY KEY, value BLOB NOT NULL)"
 
+SELECT = "SELECT own.key, own.value FROM kept LEFT JOIN kept AS own ON own.rowid = kept.rowid WHERE kept.key IN ({})"
+"""It takes each key from its row, because a damaged index may point to another row, or to none."""
+
 Read = Callable[[Iterable[str], int], dict[str, bytes]]
 """Returns the undamaged values of a given size among some keys."""
 
@@ -100,8 +103,9 @@ class SqliteStore:
         """Log and suppress an error that shows damage."""
         try:
             yield
-        except sqlite3.DatabaseError as e:
-            if getattr(e, "sqlite_errorcode", 0) & 0xFF not in DAMAGE:
+        except (sqlite3.DatabaseError, UnicodeDecodeError) as e:
+            code = getattr(e, "sqlite_errorcode", sqlite3.SQLITE_CORRUPT)  # Python finds bad text, and we a bad index
+            if code & 0xFF not in DAMAGE:
                 raise
             log.warning("mending a damaged cache", file=str(self.path), hint="what is lost is computed again")
 
@@ -109,7 +113,7 @@ class SqliteStore:
     def _store_errors(self) -> Iterator[None]:
         try:
             yield
-        except (sqlite3.Error, OSError) as e:
+        except (sqlite3.Error, OSError, UnicodeDecodeError) as e:
             raise StoreError(f"feature cache {self.path}: {e}", hint="QUORATE_CACHE names its folder") from e
 
     def _connect(self) -> sqlite3.Connection:
@@ -178,9 +182,10 @@ def _select(db: sqlite3.Connection, keys: Iterable[str], size: int) -> dict[str,
     wanted, rows = list(keys), dict[str, bytes]()
     for start in range(0, len(wanted), KEYS_PER_QUERY):
         some = wanted[start : start + KEYS_PER_QUERY]
-        marks = ",".join("?" * len(some))
-        query = f"SELECT key, value FROM kept WHERE key IN ({marks}) AND typeof(value) = 'blob'"
-        rows |= db.execute(query, some).fetchall()
+        found = dict(db.execute(SELECT.format(",".join("?" * len(some))), some))
+        if not found.keys() <= set(some):
+            raise sqlite3.DatabaseError("its index is damaged")
+        rows |= {k: v for k, v in found.items() if isinstance(v, bytes)}
     return {k: v[:-4] for k, v in rows.items() if len(v) == size + 4 and _with_checksum(v[:-4]) == v}
 
 
