@@ -51,13 +51,13 @@ def main(images: Path, sizes: tuple[int, ...]) -> None:
 
 
 def of_quorate(own: list[Path], test: list[Path]) -> dict[str, list[float]]:
-    """Return the accuracy of each run of what `init --epsilon` writes, and of that without masks or privacy."""
+    """Return the accuracy of each run of what `init --epsilon` writes, and of that with masks or without privacy."""
     for file in own:
         Path("images", file.parent.name).mkdir(parents=True, exist_ok=True)
         shutil.copyfile(file, Path("images", file.parent.name, file.name))
     written = quorate.init("images", epsilon=EPSILON, verbose=False)
-    masked = written | {"model": {"backbone": BACKBONE.model_dump()}, "evaluate": LAST_ONLY}
-    unmasked = masked | {"secure_aggregation": False}
+    unmasked = written | {"model": {"backbone": BACKBONE.model_dump()}, "evaluate": LAST_ONLY}
+    masked = unmasked | {"secure_aggregation": True}
     plain = {key: value for key, value in unmasked.items() if key != "privacy"}
 
     def accuracy(experiment: dict[str, Any]) -> float:

@@ -156,7 +156,7 @@ def test_init_says_when_it_compares_only_identical_files(tmp_path, capsys, monke
     for owner in SITES[1:]:
         shutil.copy(own / SITES[0] / "green/000.png", own / owner / "green/copy.png")
     quorate.init(own, backbone="tiny", epsilon=3)
-    assert_bound(said := capsys.readouterr().err, 3)
+    assert_bound(said := capsys.readouterr().err, 3**0.5)  # each of three owners adds its own noise
     assert "only identical files" in said
 
 
