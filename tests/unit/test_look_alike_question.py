@@ -119,6 +119,15 @@ def test_a_site_that_has_joined_is_asked_when_it_first_starts_with_noise(worker:
     assert in_terminal("distinct\n", "join").exit_code == 0 and worker.call_count == 2
 
 
+def test_a_site_that_has_worked_but_never_looked_is_asked_once(worker: MagicMock):
+    quorate(*JOIN, "images", "--yes")
+    write_videos(Path("images"))
+    (PRIVATE / RECORD).unlink()
+    assert "--look-alikes" in said(quorate("join")) and worker.call_count == 1
+    quorate("join", "--look-alikes", "distinct")
+    assert quorate("join").exit_code == 0 and worker.call_count == 3
+
+
 def test_a_terminal_has_no_default_answer(coordinator: Coordinator, worker: MagicMock, videos):
     assert in_terminal("noise\n\ny\n", *JOIN, "images").exit_code
     with pytest.raises(ConfigError, match="--role"):
