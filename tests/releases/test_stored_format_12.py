@@ -2,10 +2,12 @@
 
 import json
 import re
+from io import BytesIO
 from pathlib import Path
 
 import pytest
 import yaml
+from PIL import Image
 
 import quorate
 from quorate.api.functions import read
@@ -40,6 +42,13 @@ def sides(record, images):
     found = {file: {part for part in keys if content_of(file) in keys[part]} for file in Path(images).rglob("*.png")}
     assert found and all(found.values())
     return {file: ("test" in parts, bool(parts & {"train", "val"})) for file, parts in found.items()}
+
+
+def by_picture(found):
+    """The sides after each picture has become one unit. It leaves the test if any of its files was learned."""
+    pictures = {file: Image.open(BytesIO(file.read_bytes())).convert("RGB").tobytes() for file in found}
+    learned = {pictures[file] for file, (_, is_learned) in found.items() if is_learned}
+    return {file: (False, True) if pictures[file] in learned else own for file, own in found.items()}
 
 
 def sides_at(site, run):
@@ -79,7 +88,8 @@ def test_an_interrupted_run_ends_as_it_did_then(expected, name):
 def test_a_run_that_starts_from_a_stored_one_keeps_the_side_of_every_image(name):
     values = yaml.safe_load(Path(f"{name}.yaml").read_text())
     quorate.run(values | {"start_from": f"{name}-finished"}, name="next", verbose=False)
-    assert sides("runs/next/split.json", "images") == sides(f"runs/{name}-finished/split.json", "images")
+    before = sides(f"runs/{name}-finished/split.json", "images")
+    assert sides("runs/next/split.json", "images") == (by_picture(before) if name == "pictures" else before)
 
 
 @pytest.mark.usefixtures("expected")
@@ -132,5 +142,6 @@ def test_a_run_at_sites_that_starts_from_a_stored_one_keeps_its_sides_and_its_sp
     experiment = read(stored.values | {"start_from": "finished"}, "next", {})
     assert stored.sites.run(experiment, name="next", watch=fail_if_paused).report.status == "finished"
     for site, then in stored.expected["ledgers"].items():
-        assert sides_at(site, "next") == sides_at(site, "finished")
+        before = sides_at(site, "finished")
+        assert sides_at(site, "next") == (by_picture(before) if site == "east" else before)
         assert_says(spending(site)[:-1], list(map(spent, then)))

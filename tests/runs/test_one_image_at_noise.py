@@ -6,6 +6,7 @@ left, and the side and the unit of every other image.
 
 import io
 import json
+import re
 import shutil
 from pathlib import Path
 
@@ -65,6 +66,13 @@ def with_patients(root):
     in_table(root)
     tables = {"table.csv": {"key": "path"}}
     return Data(params={"root": str(root), "roles": {"group": "table.csv:patient"}, "tables": tables})
+
+
+def with_corrections(root):
+    data = in_folders("")(root)
+    rows = [f"{name},{Path(name).parent}\n" for name in names("")]
+    (root / "table.csv").write_text("".join(["path,label\n", *rows]))
+    return data.model_copy(update={"corrections": str(root / "table.csv")})
 
 
 def patient_of(path):
@@ -129,6 +137,7 @@ LAYOUTS = {
     "split": in_folders("train/", "test/"),
     "table": in_table,
     "patients": with_patients,
+    "corrected": with_corrections,
 }
 
 
@@ -230,8 +239,8 @@ def undisturbed(tmp_path_factory):
 
 def cases():
     for layout in LAYOUTS:
-        changes = {f"file {name}": own for name, own in OF_FILES.items()}
-        if layout in ("table", "patients"):
+        changes = {f"file {name}": own for name, own in OF_FILES.items() if layout != "corrected"}
+        if layout in ("table", "patients", "corrected"):
             changes |= {f"row {name}": own for name, own in OF_ROWS.items()}
         for name, change in changes.items():
             is_during = name.split(" ", 1)[1] in ("deleted", "cut off", "with another patient", "another one")
@@ -266,7 +275,7 @@ def test_an_image_whose_patients_row_is_damaged_stays_out_and_its_owner_hears_of
         run = talk(tmp_path, layout, "before", OF_ROWS[damage])
     is_unlisted = (layout, damage) == ("table", "deleted")
     assert set(run.sides()) == {Path(name).name for name in names("")[1:]}
-    assert is_unlisted or any("p0_00.png" in own or "line 2" in own for own in map(str, logs))
+    assert is_unlisted or re.search(r"p0_00\.png|(line|row) 2\b", str(logs))
 
 
 @pytest.mark.parametrize("layout", ["table", "patients"])

@@ -147,10 +147,10 @@ def test_a_lost_record_does_not_renew_the_budget(tmp_path: Path, images: Path) -
     assert "no record of what is left" in site.bench.fail(site.task()).message
 
 
-def test_an_answer_is_not_repeated_for_other_data(tmp_path: Path, images: Path) -> None:
+def test_a_run_gets_no_answer_from_wholly_other_data(tmp_path: Path, images: Path) -> None:
     Hospital(tmp_path, folder(images / "flat")).train()
     site = Hospital(tmp_path, folder(images / "noisy"), "w2")
-    assert "use another run name" in site.bench.fail(site.task()).message
+    assert site.bench.fail(site.task()).unreadable and site.bench.fail(site.task(1)).unreadable
 
 
 def test_no_refusal_shows_that_a_class_is_small(tmp_path: Path) -> None:

@@ -19,6 +19,7 @@ from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.schemas.names import matching_name
 from quorate.schemas.objective import IN_WORDS
+from quorate.schemas.skipped_errors import raise_or_skip
 
 _FINDINGS = {
     "corrected": ("corrected labels", ""),
@@ -173,7 +174,8 @@ def _located(rows: Sequence[Row], keys: Sequence[str], contents: Sequence[str]) 
     first: dict[str, Row] = {}
     for row in rows:
         if first.setdefault(row.key, row).labels != row.labels:
-            raise DataError(f"{row.at}{row.path} has another label in an earlier row", hint="delete one of them")
+            message = f"{row.at}{row.path} has another label in an earlier row"
+            raise_or_skip(DataError(message, hint="delete one of them"))
     found: dict[int, Row] = {}
     unclaimed = defaultdict(list)
     for place, key in enumerate(keys):

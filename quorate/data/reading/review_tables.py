@@ -23,6 +23,7 @@ from quorate.pixels.decoding import counts_as_image
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
+from quorate.schemas.skipped_errors import skippable
 
 SEPARATORS = "|;,~^"
 """Between several labels: the first that no label contains."""
@@ -86,17 +87,18 @@ def read_review(file: Path, separator: str, folder: Path | None = None) -> Revie
     paths = TablePaths((folder or file.parent).absolute())
     real_folder, rows = cache(os.path.realpath), []
     for number, cells in lines:
-        at = f"{file}: row {number}: "
-        if len(cells) != len(header):
-            raise DataError(f"{at}{len(cells)} cells for {len(header)} columns", hint="the file may be incomplete")
-        own = dict(zip(header, cells, strict=True))
-        path = paths.find(parse_cell("path", own["path"], at))
-        key = os.path.join(real_folder(path.parent), path.name)
-        names = split_labels(own["labels"], record.separator, at) if "labels" in own else [own["label"]]
-        labels = tuple(sorted({parse_cell("label", name, at) for name in names if name}))
-        is_checked = bool(own.get(CHECKED, "suspicion" not in own))
-        original = record.images.get(without_marks(own["path"]))
-        rows.append(Row(at, path, key, list(map(without_marks, cells)), labels, is_checked, original))
+        with skippable():
+            at = f"{file}: row {number}: "
+            if len(cells) != len(header):
+                raise DataError(f"{at}{len(cells)} cells for {len(header)} columns", hint="the file may be incomplete")
+            own = dict(zip(header, cells, strict=True))
+            path = paths.find(parse_cell("path", own["path"], at))
+            key = os.path.join(real_folder(path.parent), path.name)
+            names = split_labels(own["labels"], record.separator, at) if "labels" in own else [own["label"]]
+            labels = tuple(sorted({parse_cell("label", name, at) for name in names if name}))
+            is_checked = bool(own.get(CHECKED, "suspicion" not in own))
+            original = record.images.get(without_marks(own["path"]))
+            rows.append(Row(at, path, key, list(map(without_marks, cells)), labels, is_checked, original))
     return ReviewTable(file, header, rows, record.separator)
 
 

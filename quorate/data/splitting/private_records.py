@@ -26,10 +26,12 @@ def private_record(
     had_patients = all(record.keeps_groups for record in earlier)
     units = lists_by_key((_unit(image, by_patient), image) for image in listed)
     learned = {unit for unit, own in units.items() if _was_learned(own, known, by_patient, had_patients)}
+    untested = {unit for unit, own in units.items() if _was_left_out(own, known, by_patient)}
 
     def as_recorded(image: _Image) -> _Image:
         is_learned = image.is_untested or _unit(image, by_patient) in learned
-        use = "val" if is_learned and image.use not in LEARNED_FROM else image.use
+        use = "free" if image.use == "test" and _unit(image, by_patient) in untested else image.use
+        use = "val" if is_learned and use not in LEARNED_FROM else use
         return replace(image, use=use, picture="" if _is_patient(image, by_patient) else image.picture)
 
     final = list(map(as_recorded, listed))
@@ -79,6 +81,12 @@ def _is_patient(image: _Image, by_patient: bool) -> bool:
 
 def _unit(image: _Image, by_patient: bool) -> str:
     return image.group if _is_patient(image, by_patient) else image.picture or image.content
+
+
+def _was_left_out(unit: Sequence[_Image], known: _Uses, by_patient: bool) -> bool:
+    """Whether an earlier run had a patient in no part, and has learned from one of the patient's files."""
+    uses = {use for alias in unit[0].aliases for use in known.of(alias)} if by_patient else set()
+    return uses == {"free"} and known.has_learned(image.content for image in unit)
 
 
 def _was_learned(unit: Sequence[_Image], known: _Uses, by_patient: bool, had_patients: bool) -> bool:
