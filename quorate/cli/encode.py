@@ -51,16 +51,15 @@ def encode(backbone: str | None, experiment: Path | None, site: Path | None) -> 
 def _prepare(file: Path, backbone: str | None, experiment: Path | None) -> "EncodingAhead":
     with loading_torch():
         from quorate.compute import device  # noqa: PLC0415
-        from quorate.data.splitting.owners import read_owners  # noqa: PLC0415
         from quorate.workers.execution.encoding_ahead import EncodingAhead  # noqa: PLC0415
-        from quorate.workers.execution.site import Site, read_site  # noqa: PLC0415
+        from quorate.workers.execution.site import Site, read_site, site_owners  # noqa: PLC0415
 
     logs.setup("error")
     device.use_exact_arithmetic()  # as a worker does
     site = Site("site", read_site(file))
     cache = settings.read().cache
     with Status(stderr(), "reading the data"):
-        owners = read_owners(site.data.data, seed=0, cache=cache, site=site.name)
+        owners = site_owners(site.data, site.name, cache)
     if problem := device.tested()[1]:
         print_warning(f"the GPU is not used: {problem.why}")
     return EncodingAhead(site, owners, _model(backbone, experiment, owners.objective), cache)

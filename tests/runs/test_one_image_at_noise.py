@@ -17,9 +17,12 @@ from structlog.testing import capture_logs
 
 from quorate.compute.tensors import unpack
 from quorate.data.splitting.private_units import private_units
+from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.schemas.messages import BlobRef
+from quorate.workers.execution.site import site_owners
 from quorate.workers.governance.ledger import Ledger
+from tests.support.policies import site_data
 from tests.support.private_site import PRIVACY, Hospital
 from tests.support.worker_bench import CLASSES
 
@@ -293,6 +296,26 @@ def test_a_wholly_unreadable_table_stops_the_site_before_it_spends(tmp_path, lay
     run.begin()
     assert [author for author, _ in run.told] == ["failure", "failure"]
     assert not any(multiplier for _, _, multiplier in run.spent())
+
+
+def test_one_verified_row_casts_no_doubt_on_the_others_and_one_rejected_row_stays_out(tmp_path):
+    run = Conversation(tmp_path, "table")
+    header, rejected, verified, *others = (tmp_path / "own/table.csv").read_text().splitlines()
+    rows = [f"{header},verified", f"{rejected},no", f"{verified},yes", *(f"{own}," for own in others)]
+    (tmp_path / "own/table.csv").write_text("\n".join([*rows, ""]))
+    run.start_worker()
+    assert set(run.sides()) == {Path(name).name for name in names("")[1:]}
+
+
+def test_a_worker_starts_beside_a_stray_file_only_with_noise(tmp_path):
+    data = LAYOUTS["classes"](tmp_path)
+    adding("p0_new.png")(tmp_path)
+    assert (
+        site_owners(site_data(data=data, policy={"protection": "noise"}), "north", tmp_path / ".cache").image_count
+        == 24
+    )
+    with pytest.raises(DataError, match="p0_new"):
+        site_owners(site_data(data=data), "north", tmp_path / ".cache")
 
 
 def test_a_file_that_is_damaged_before_it_is_encoded_fails_no_task(tmp_path):

@@ -37,6 +37,7 @@ from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.rare_images import without_rare_images
 from quorate.workers.privacy import choice
 from quorate.workers.privacy.answers import NEW_NAME, has_answered
+from quorate.workers.privacy.group_table import with_fixed_groups
 from quorate.workers.privacy.usable_images import Usable, images_of_one_owner
 from quorate.workers.privacy.weak_units import Promise, WeakUnits
 
@@ -250,6 +251,7 @@ class RunData:
             if self._site and self._usable:
                 data = as_read(self._site.data, experiment)
                 images = images_of_one_owner(self._site.model_copy(update={"data": data}), self._cache)
+                images = with_fixed_groups(images, self._site)
             else:
                 images = read_images(as_read(self._splitter.data, experiment), self._cache)
         return ignoring_copies(images) if "split" in experiment.legacy else images

@@ -91,6 +91,11 @@ def _check_policy(policy: Policy, document: Document) -> None:
                 raise ConfigError(f"{where}: policy.{key}: unknown name {name!r}", hint=suggestion(name, names(family)))
 
 
+def site_owners(site: SiteData, name: str, cache: Path) -> Owners:
+    """The owners of the images that a site can use now, as in a first run without privacy. Raises DataError."""
+    return owners_of(with_copies(site_images(site, cache), cache), site.data, seed=0, site=name)
+
+
 def check_site(path: Path, name: str, cache: Path) -> SiteData:
     """Read a site.yaml, and its data as a run would. Raises ConfigError, and DataError with the name of the site."""
     return _with_classes(path, name, cache)[0]
@@ -100,7 +105,7 @@ def _with_classes(path: Path, name: str, cache: Path) -> tuple[SiteData, tuple[s
     """As `check_site`, with the classes and the objective of the data."""
     site = read_site(path)
     try:
-        owners = owners_of(with_copies(site_images(site, cache), cache), site.data, seed=0, site=name)
+        owners = site_owners(site, name, cache)
         if site.policy.level == "masks":
             owners, _ = without_rare_images(owners, site.policy)
         return site, owners.classes, owners.objective

@@ -18,6 +18,7 @@ from quorate.infra.disk.file_status import exists, is_dir
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import Objective
+from quorate.schemas.skipped_errors import skippable
 from quorate.schemas.validation_errors import suggestion
 
 
@@ -144,23 +145,26 @@ class HuggingFace:
             raise DataError(f"{self.where}: cannot be loaded: {type(e).__name__}: {why}") from None
 
     def _rows(self, dataset: Any, folder: Path) -> Iterator[ListedImage]:
-        p = self.params
-        columns = {"label": self.label, "domain": p.domain, "client": p.client, "group": p.group}
         for number, row in enumerate(dataset, start=1):
-            at = f"{self.where}: row {number}: "
-            if self.label and not _text(dataset.features[self.label], row[self.label]):
-                yield ListedImage(NO_DOMAIN, "", Path(), at=at)
-                continue
-            values = {
-                kind: parse_cell(kind, _text(dataset.features[column], row[column]), at)
-                for kind, column in columns.items()
-                if column is not None
-            }
-            path = _file(row[p.image] or {}, folder, at)
-            name = _own_path(row[p.image]).name
-            texts = self._texts(dataset.features[self.texts], row[self.texts], at) if self.texts else [values["label"]]
-            image = ListedImage(values.get("domain", NO_DOMAIN), "", path, values.get("client"), at=at, name=name)
-            yield from (image._replace(label=text, group=values.get("group", "")) for text in texts or [""])
+            with skippable():
+                yield from self._row(row, dataset.features, folder, f"{self.where}: row {number}: ")
+
+    def _row(self, row: Any, features: Any, folder: Path, at: str) -> list[ListedImage]:
+        """An entry for each label or caption of one row. Raises DataError."""
+        p = self.params
+        if self.label and not _text(features[self.label], row[self.label]):
+            return [ListedImage(NO_DOMAIN, "", Path(), at=at)]
+        columns = {"label": self.label, "domain": p.domain, "client": p.client, "group": p.group}
+        values = {
+            kind: parse_cell(kind, _text(features[column], row[column]), at)
+            for kind, column in columns.items()
+            if column is not None
+        }
+        path = _file(row[p.image] or {}, folder, at)
+        name = _own_path(row[p.image]).name
+        texts = self._texts(features[self.texts], row[self.texts], at) if self.texts else [values["label"]]
+        image = ListedImage(values.get("domain", NO_DOMAIN), "", path, values.get("client"), at=at, name=name)
+        return [image._replace(label=text, group=values.get("group", "")) for text in texts or [""]]
 
     def _texts(self, feature: Any, value: Any, at: str) -> list[str]:
         """The labels or captions in one cell. Raises DataError."""

@@ -21,7 +21,7 @@ from quorate.data.reading.unsure import Params, Unsure
 from quorate.data.selection import SELECTION_COLUMN
 from quorate.infra.terminal.formatting import counted
 from quorate.schemas.names import reading
-from quorate.schemas.skipped_errors import raise_or_skip
+from quorate.schemas.skipped_errors import is_skipping, raise_or_skip
 
 LIKE_NO_LABEL = re.compile(
     rf"{UNLABELLED.pattern}|[\W_]*(un|not?[ _-]?)(known|sure|clear|set|assigned|categori[sz]ed|class|available)[\W_]*"
@@ -170,7 +170,7 @@ def _about_table(table: JoinedTable, name: str, recipe: Recipe, images: Collecti
         if name in recipe.label_tables:
             unused = file.unused_columns([*read, *BOOKKEEPING, ANNOTATOR])
             labels = [own.title for own in columns_in(*recipe.roles.get(recipe.target, ())) if own.table == name]
-            yield from _about_columns(rows, unused, of_one_image, labels, recipe.drop)
+            yield from _about_columns(rows, unused, of_one_image, labels, recipe)
 
 
 def _about_formatting(file: TableFile, rows: Sequence[TableRow], titles: Collection[str]) -> Iterator[Doubt]:
@@ -190,7 +190,7 @@ def _about_columns(
     titles: Collection[str],
     of_one_image: Sequence[Sequence[TableRow]],
     labels: Sequence[str],
-    drop: Collection[str],
+    recipe: Recipe,
 ) -> Iterator[Doubt]:
     """Yield the rows whose cell in one of these unused columns may take their label back.
 
@@ -202,12 +202,16 @@ def _about_columns(
         cells = [row.cell(name) for row in rows]
         is_of_labels = {cell.lower() for cell in set(cells)} <= YES | NO and _differ(of_one_image, name)
         cancelling = _cancelling(title, set(cells), is_of_labels=is_of_labels)
-        yield from _about_cells(rows, title, cancelling, are_one=len(cancelling) > MOST_NAMED)
+        are_one = len(cancelling) > MOST_NAMED
+        if is_skipping():  # nobody is asked, so no row may cast a doubt on another
+            cancelling = _cancelling(title, set(cells) - {""}, is_of_labels=False)
+            are_one = reading(f"{title}=*") in map(reading, (*recipe.keep, *recipe.drop))
+        yield from _about_cells(rows, title, cancelling, are_one=are_one)
         counts = Counter(cells)
         remarks = _objections(counts, labels) or (set() if cancelling else _exceptions(title, counts))
         if remarks and _follows_labels(rows, name, labels):
             remarks = set()
-        remarks |= _named(title, counts, drop)
+        remarks |= _named(title, counts, recipe.drop)
         yield from (doubt._replace(is_remark=True) for doubt in _about_cells(rows, title, remarks - cancelling))
 
 

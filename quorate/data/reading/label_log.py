@@ -26,6 +26,7 @@ from quorate.infra.formats.safe_csv import without_marks
 from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import DataError, QuorateError
 from quorate.schemas.names import normalise_name
+from quorate.schemas.skipped_errors import raise_or_skip, skippable
 
 MIXED_UP = "has the sha256 of another row, as if only some columns were sorted"
 UNDO_THE_SORT = "undo that, and sort whole rows; in a row that you have copied, empty sha256"
@@ -129,10 +130,14 @@ def check_logs(rows: ImageRows) -> None:
         table = rows.fields.table(name)
         titles = [own.title for own in rows.recipe.columns if own.table == name and own in fields]
         for file in table.files if titles and table.join.key else ():
-            rows.findings += _check(file, plain(table.join.key[-1]), plain(titles[0]))
+            wrong: list[TableRow] = []
+            with skippable():
+                rows.findings += _check(file, plain(table.join.key[-1]), plain(titles[0]), wrong)
+            rows.drop(table, wrong)
 
 
-def _check(file: TableFile, path_column: str, label_column: str) -> list[Finding]:
+def _check(file: TableFile, path_column: str, label_column: str, wrong: list[TableRow]) -> list[Finding]:
+    """wrong: gets the rows that are mixed up or cut off, if their errors are skipped."""
     table = file.text.file.resolve()
     try:
         log = _Log(table.with_name(f".{table.name}.log").read_bytes())
@@ -148,10 +153,12 @@ def _check(file: TableFile, path_column: str, label_column: str) -> list[Finding
         label = row.cell(label_column)
         if places.is_mixed_up(path, sha256, paths):
             again = advise("; or move the table away, and {} writes it again", Command("label"))
-            raise DataError(f"{row.at}{path} {MIXED_UP}", hint=UNDO_THE_SORT + again)
+            raise_or_skip(DataError(f"{row.at}{path} {MIXED_UP}", hint=UNDO_THE_SORT + again))
+            wrong.append(row)
         key = log.places.get((path, sha256), by_path.get(path, ""))
         if key and _is_cut_off(row):
-            raise DataError(f"{row.at}the table breaks off within this row", hint=_PUT_BACK)
+            raise_or_skip(DataError(f"{row.at}the table breaks off within this row", hint=_PUT_BACK))
+            wrong.append(row)
         shown[key].append("" if label in NO_LABEL else normalise_name(without_marks(label)))
     revisions = {row.cell(REVISION_COLUMN) for row in file.rows()} - {""}
     if revisions and revisions.isdisjoint(log.numbers):  # the table is newer than this log

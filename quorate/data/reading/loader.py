@@ -49,8 +49,7 @@ def load_images(recipe: Recipe) -> Images:
     rows = ImageRows(recipe)
     recipe = rows.recipe
     if not recipe.lenient:
-        with skippable():
-            check_logs(rows)
+        check_logs(rows)
     listed = _listed(rows)
     images = replace(_checked(listed, rows), ignored=rows.found.ignored, splits=rows.found.splits)
     ids = images.groups

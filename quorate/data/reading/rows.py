@@ -21,7 +21,15 @@ from quorate.data.reading.layouts import split_names
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.role_values import RoleValues, Values
 from quorate.data.reading.selection_column import SelectionColumn, ignored_selections
-from quorate.data.reading.tables import Join, TableFile, check_column, check_last_name, plain, raise_row_errors
+from quorate.data.reading.tables import (
+    Join,
+    TableFile,
+    TableRow,
+    check_column,
+    check_last_name,
+    plain,
+    raise_row_errors,
+)
 from quorate.data.train_test_split import PARTS
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import matching_name, reading
@@ -91,6 +99,12 @@ class ImageRows:
         self._leave_out_damaged()
         self.findings += self._table_findings()
         self.findings += self.label_columns.findings(self.used) if self.label_columns else ()
+
+    def drop(self, table: JoinedTable, wrong: Sequence[TableRow]) -> None:
+        """Leave out the images that have only these rows in a table. Raises DataError if none is left."""
+        paths = table.drop(wrong) if wrong else ()
+        self._leave_out([self.used[path] for path in paths if path in self.used], "a damaged or missing row")
+        self._require_images("no image has a row that can be used")
 
     def _table_findings(self) -> list[Finding]:
         recipe, findings = self.recipe, list(self._values.findings)
