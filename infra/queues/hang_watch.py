@@ -70,5 +70,5 @@ class HangWatch:
         self.started.update(pulses)
         watched = [(task, child) for task, child in children.items() if child is None or child in self.started]
         self.left_s = {pair: self.left_s.get(pair, HUNG_S) - step_s for pair in watched}
-        self.left_s |= {(task, child): pulses[child] + HUNG_S for task, child in watched if child in pulses}
+        self.left_s |= {(task, child): pulses[child] + HUNG_S for task, child in watched if child and child in pulses}
         self.hung = frozenset(task for (task, _), left_s in self.left_s.items() if left_s < 0)

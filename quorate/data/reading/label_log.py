@@ -178,7 +178,7 @@ def _is_cut_off(row: TableRow) -> bool:
 
 
 def _check_length(
-    file: TableFile, answered: Mapping[str, tuple[str, str]], shown: Collection[str], paths: TablePaths
+    file: TableFile, answered: dict[str, tuple[str, str]], shown: Collection[str], paths: TablePaths
 ) -> list[Finding]:
     """answered: the rows that the table had when it was written, in their order. shown: the keys that it has now."""
     hashes = {row.cell(HASH_COLUMN).lower() for row in file.rows()}
