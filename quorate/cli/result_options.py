@@ -17,7 +17,6 @@ from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.background import Background
 from quorate.schemas.errors import ConfigError, ModelNotChosen
 from quorate.use.result_lookup import Found, find_result
-from quorate.use.serving.model_choice import require_choice
 
 if TYPE_CHECKING:
     from quorate.use.open_model import Opened
@@ -68,6 +67,7 @@ def opened_model(
     with loading_torch():
         from quorate.compute.device import use_exact_arithmetic  # noqa: PLC0415
         from quorate.use.open_model import open_model, open_other  # noqa: PLC0415
+        from quorate.use.serving.model_choice import require_choice  # noqa: PLC0415
 
     use_exact_arithmetic()
     with open_other(wanted, against) if against else open_model(wanted) as opened:

@@ -120,6 +120,14 @@ def test_serve_needs_no_choice_where_there_is_one_model(sites: Federation, tmp_p
 
 
 @pytest.mark.slow
+def test_serve_of_the_joint_model_says_that_the_personal_one_has_the_flag(sites: Federation) -> None:
+    joint, own = _served("r", "--variant", "all"), _served("r", "--owner", "north")
+    assert "flags: unfamiliar" in own.stdout and "flags: none" in joint.stdout
+    note = " ".join(joint.stderr.split()).partition("no flag for unfamiliar images")[2]
+    assert "personal model" in note and "without privacy" not in note
+
+
+@pytest.mark.slow
 def test_the_site_flags_images_unlike_its_own(sites: Federation, tmp_path: Path) -> None:
     Image.new("RGB", (8, 8), "white").save(tmp_path / "blank.png")
     assert _predicted("r", tmp_path / "blank.png")[0]["unfamiliar"]
