@@ -44,6 +44,7 @@ class SplitRecord(Frozen):
     seen: the hashes of the contents and names of the images that these parts leave out (see `seen_images`).
     copies: for each set of copies or near copies, the hashes of its contents. Only intervals need them.
     central_test: the hashes of the contents, names and groups of the images that it scores (see `central_images`).
+    pictures: those of the keys that stand for pictures. They do not count when the data of two runs are compared.
     """
 
     keys: dict[Use, Keys] = Field(repr=False)
@@ -55,6 +56,7 @@ class SplitRecord(Frozen):
     seen: dict[Scored, Keys] = Field(default={}, repr=False, exclude_if=lambda seen: not seen)
     copies: tuple[Keys, ...] = Field(default=(), repr=False, exclude_if=lambda copies: not copies)
     central_test: Keys | None = Field(default=None, repr=False, exclude_if=lambda keys: keys is None)
+    pictures: Keys = Field(default="", repr=False, exclude_if=lambda pictures: not pictures)
 
     def without_labels(self) -> "SplitRecord":
         """Only the split."""

@@ -26,14 +26,15 @@ def digests(record: SplitRecord | None) -> dict[str, str]:
         return {}
     tested = [text for use, text in record.keys.items() if use in UNLEARNED]
     tested += () if record.keys.get("test") else record.folds
-    unowned = record.central_test or record.keys.get("free")
-    held_out = {"held_out_images": _digest([unowned])} if unowned else {}
-    return {"images": _digest(record.keys.values()), "test_images": _digest(tested), **held_out}
+    texts = {"images": [*record.keys.values()], "test_images": tested}
+    if unowned := record.central_test or record.keys.get("free"):
+        texts["held_out_images"] = [unowned]
+    pictures = _keys([record.pictures])
+    return {name: digest("".join(sorted(_keys(own) - pictures)).encode())[:16] for name, own in texts.items()}
 
 
-def _digest(texts: Iterable[str]) -> str:
-    keys = {text[i : i + KEY_LENGTH] for text in texts for i in range(0, len(text), KEY_LENGTH)}
-    return digest("".join(sorted(keys)).encode())[:16]
+def _keys(texts: Iterable[str]) -> set[str]:
+    return {text[i : i + KEY_LENGTH] for text in texts for i in range(0, len(text), KEY_LENGTH)}
 
 
 @dataclass(frozen=True)

@@ -21,6 +21,7 @@ from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.sites.status import SiteStatus
 from quorate.orchestrator.service.spool import Service, Spool
 from quorate.schemas.experiment import Data
+from quorate.schemas.from_events._image_sets import digests
 from quorate.schemas.scores.central_test import CENTRAL_TEST
 from tests.support.hospitals import BACKBONE, SITES, federated
 from tests.support.objectives import command
@@ -83,6 +84,14 @@ def test_a_central_test_keeps_the_images_that_the_owners_only_test_on(tmp_path):
     film(tmp_path / "images/test", range(16, 24), frames=[0])
     shutil.copytree("images/test", "central")
     assert len(central_files(with_central(), seed=0, independent=True)) == 8
+
+
+def test_runs_with_and_without_noise_have_the_same_data():
+    data = Data(params={"root": str(paint(Path("images")))})
+    images = read_images(data, Path("cache"))
+    splitters = (Splitter(data, 0, independent=has_noise) for has_noise in (False, True))
+    exact, noisy = (digests(own.decide(own.with_copies(images, Path("cache")))[0]) for own in splitters)
+    assert exact["images"] == noisy["images"]
 
 
 def saved_again(file, target):

@@ -40,7 +40,9 @@ def private_record(
         not_tested=sum(before.use != now.use for before, now in zip(listed, final, strict=True)),
         is_complete=all(record.is_complete for record in earlier),
     )
-    return known.updated(final, is_complete=changes.is_complete, keeps_groups=_keeps_groups(images)), changes
+    record = known.updated(final, is_complete=changes.is_complete, keeps_groups=_keeps_groups(images))
+    pictures = {image.picture for image in final} - {image.content for image in final}
+    return record.model_copy(update={"pictures": "".join(sorted(pictures))}), changes
 
 
 def with_recorded_pictures(images: Images, record: SplitRecord, *, by_patient: bool) -> Images:
