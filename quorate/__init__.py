@@ -12,7 +12,7 @@ import importlib
 import os
 from typing import TYPE_CHECKING, Any
 
-__version__ = "0.40.0"
+__version__ = "0.41.0"
 
 _FOLDER = os.path.dirname(__file__)
 if os.path.isfile(os.path.join(_FOLDER, "schemas")):  # a checkout on Windows, where git writes links as text files

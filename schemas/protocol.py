@@ -9,7 +9,7 @@ from pydantic import BaseModel, Field
 
 from quorate.schemas.errors import ProtocolMismatch
 
-WIRE = 2
+WIRE = 3
 
 UNNAMED = 1
 """The protocol of a party that names none."""

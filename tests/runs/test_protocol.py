@@ -33,7 +33,11 @@ from tests.support.worker_bench import Bench
 
 LOWER, HIGHER = WIRE - 1, WIRE + 1
 OF_PROTOCOL_1 = {"code": "client", "message": "the run uses Quorate 0.40.0, but this worker uses 0.39.0 (install it)"}
-OF_PROTOCOL_3 = {"code": "client", "refused": True, "message": "it speaks protocol 3 (upgrade the coordinator)"}
+OF_A_HIGHER_ONE = {
+    "code": "client",
+    "refused": True,
+    "message": f"it speaks protocol {HIGHER} (upgrade the coordinator)",
+}
 
 
 @pytest.fixture(scope="module")
@@ -56,7 +60,7 @@ def test_a_worker_refuses_a_task_in_the_protocol_of_its_sender(tmp_path, wire, o
     assert [record.what for record in Ledger(tmp_path / "private").records(pytest.fail)] == ["refusal"] * is_site
 
 
-@pytest.mark.parametrize(("failure", "older"), [(OF_PROTOCOL_1, "the worker"), (OF_PROTOCOL_3, "the coordinator")])
+@pytest.mark.parametrize(("failure", "older"), [(OF_PROTOCOL_1, "the worker"), (OF_A_HIGHER_ONE, "the coordinator")])
 def test_a_run_that_needs_such_a_site_fails_without_waiting(images, tmp_path, failure, older):
     report = Federation(tmp_path, images, [Trouble("south", "describe", 0, inf, failure)]).run(federated()).report
     assert (report.status, report.virtual_seconds) == ("failed", 0)

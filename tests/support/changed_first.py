@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-LAST_RELEASE = "6aef4b13"
+LAST_RELEASE = "c5c30ad1"
 """The last commit of the last release. Change it when the next release begins."""
 
 

@@ -345,7 +345,7 @@ def test_codes_say_whether_sending_again_can_help(error: Exception, code: str) -
 
 
 @pytest.mark.parametrize(
-    "text", ["", "{", "[]", "{}", '{"wire": 2}', "x" * 1_000_000, '{"run": "toy", "kind": "train"']
+    "text", ["", "{", "[]", "{}", '{"wire": 3}', "x" * 1_000_000, '{"run": "toy", "kind": "train"']
 )
 def test_what_is_no_task_is_dropped_without_an_answer(bench: Bench, text: str) -> None:
     bench.worker.handle(text)
