@@ -159,7 +159,7 @@ class StartedEvent(Facts):
                 scores = "sites send only noisy scores"
             if self.site:
                 scores = "the scores shown and this site's own models are not private"
-            unit = "image file" if unit == "image" else unit_word(unit)  # a picture may have been saved again
+            unit = "image file" if unit == "image" else unit_word(unit)  # a picture may have been compressed again
             what = "this run" if self.experiment.get("start_from") else "the model"
             return f"{what} is private for each {unit}{budget}{masked}; {scores}"
         private = f"the model is private{budget}"

@@ -47,23 +47,31 @@ Only the updates and the noisy counts depend on the images. Counts, scores, dige
 shows roughly how many images it has, and whether it had to encode new ones. They also see if its machine lacks the
 memory or the time, or if its data cannot be read at all.
 
-No single image makes the site refuse a task or fail at it:
+No single file or row makes the site refuse a task, fail at it, or withhold its counts:
 
 | if | the site |
 |---|---|
-| a file cannot be read | leaves it out |
+| a file cannot be read, or lies at another level than the class folders | leaves it out |
+| an image's row is damaged or may be cancelled, or its rows contradict each other | leaves it out |
+| a table names the patients, and lacks an image's row | leaves it out |
 | an image has a class that `classes` in site.yaml or the run lacks | leaves it out |
 | one of an image's several labels is not in the run | ignores that label |
-| the unit is `group`, and an image has no patient | leaves it out |
+| an image has no patient, and the unit is `group` or the site [had groups before it](../sites.md#pictures-that-look-alike) | leaves it out |
+| a file is deleted, damaged or replaced during a run | goes on without it |
+| a file is added or a row is edited during a run | uses that from the next run on |
 | it has no image to train or to test on | sends only the noise |
 | its data have a partition, or a column of owners | takes part as one owner |
 
-Its log says what it has left out. A site without `classes` names none. The run then takes those of the other sites, or
-`model.classes`.
+Its log says what it has left out. A table that is wholly unreadable stops it before it spends anything. A site without
+`classes` names none. The run then takes those of the other sites, or `model.classes`.
 
-A *unit* of privacy is a patient where the data name one, and else an image. Identical files are always one unit, and so
-are patients who have a file in common. Pictures that were saved again count as different ones, and `quorate check`
-warns of them. No unit is both trained on and tested on: the site leaves out such test images, also in a given split.
+A *unit* of privacy is a patient where the data name one, and else a picture, which is its decoded pixels. A file that
+patients share does not join them. No unit is both trained on and tested on: the site leaves out such test images, also
+in a given split. Units and their sides are fixed from the run's first update on.
+
+**The shape of the data is not covered.** The site reads from all its files whether they have a given split, a held-out
+domain or any patients, and what the ids of DICOM files mean. So the only image of such a part can change how it reads
+the others. `groups: {{neighbours: 5min}}` also lets one image join two visits.
 
 ## At the levels `masks` and `none`
 
