@@ -76,7 +76,7 @@ def test_approve_names_neither_counts_nor_the_exact_form_of_a_method(tmp_path):
 def test_a_site_at_noise_gets_no_alarm_about_sums(tmp_path):
     site_in(tmp_path, policy=NOISE)
     told = words("check", "site.yaml")
-    assert "are sums" not in told and "requires privacy per patient or image" in told
+    assert "are sums" not in told and "requires privacy per image (no patients are named)" in told
 
 
 @pytest.mark.parametrize(

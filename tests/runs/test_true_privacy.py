@@ -74,11 +74,12 @@ def refusal(*words):
 
 
 def with_copies(root, owner="north"):
-    """One picture in ten files, no two of which are identical."""
+    """One picture in ten files, no two of which have the same pixels."""
     paint(root, domains=SITES, per_class=8)
     for number in range(1, 10):
-        picture = (root / owner / "green/000.png").read_bytes()
-        (root / owner / f"green/copy{'-abcdefghi'[number]}.png").write_bytes(picture + bytes(number))
+        pixels = np.array(Image.open(root / owner / "green/000.png"))
+        pixels.flat[number] ^= 1
+        Image.fromarray(pixels).save(root / owner / f"green/copy{'-abcdefghi'[number]}.png")
     return root
 
 
@@ -126,7 +127,7 @@ def test_pictures_that_look_alike_are_not_called_copies_and_an_identical_file_ad
     assert [line.count(".png") for line in weak_units(own).listing()] == [7]
 
 
-def test_patients_are_warned_of_if_only_images_are_hidden_or_a_file_joins_them(tmp_path):
+def test_patients_are_warned_of_if_only_images_are_hidden_or_they_share_a_file(tmp_path):
     own = paint(tmp_path, domains=("a", "b"), per_class=4)
     shutil.copy(own / "a/blue/000.png", own / "a/blue/001.png")
     by_patient = partial(weak_units, own, patient=lambda i: f"p{i // 4}")
@@ -134,8 +135,9 @@ def test_patients_are_warned_of_if_only_images_are_hidden_or_a_file_joins_them(t
     assert_bound(patients, 4)
     assert "unit: auto" in patients and by_patient("auto").warnings() == []
     shutil.copy(own / "a/blue/000.png", own / "a/green/001.png")
-    (joined,) = by_patient("auto").warnings()
-    assert "2 patients" in joined and "epsilon" not in joined
+    (shared,) = by_patient("auto").warnings()
+    assert "several patients" in shared
+    assert_bound(shared, 2)
     assert_bound(*weak_units(own, "group", patient=lambda i: f"p{i % 12}").of_shared_groups(), 2)
 
 

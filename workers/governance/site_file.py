@@ -37,7 +37,7 @@ def parse_site(document: Document, path: Path) -> SiteData:
 def _refuse_blanks(document: Document) -> None:
     """To YAML a blank is null, which would drop a demand. A written null is meant, but it is no level."""
     policy = document.values.get("policy")
-    values = {(key,): value for key, value in document.values.items()}
+    values: dict[tuple[str, ...], object] = {(key,): value for key, value in document.values.items()}
     values |= {("policy", key): value for key, value in policy.items()} if isinstance(policy, dict) else {}
     for keys, value in values.items():
         if value is None and (not document.written(keys) or keys == _LEVEL):

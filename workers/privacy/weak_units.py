@@ -1,6 +1,6 @@
 """Finds the pictures and patients that count as several units of privacy, and so have a larger epsilon.
 
-These are pictures that were saved again, what several simulated owners have, and patients under `unit: image`.
+These are pictures that look alike, what several patients or simulated owners have, and patients under `unit: image`.
 Each unit is clipped by itself, so k units move a sum k times as far as one. That costs k^2 times as much (see
 `spending`). Owners without masks add their own noise, and only their costs add up. The figures are upper bounds: they
 are reached if the run spends its budget, and the units are all trained on or all tested on.
@@ -88,12 +88,13 @@ class WeakUnits:
         return [*self.of_copies(), *self._of_patients(at_site=at_site)]
 
     def of_copies(self) -> Iterator[str]:
-        """Yield a warning if several owners have identical files, and one if files of several units look alike."""
+        """Yield a warning if owners or patients share identical files, and one if files of several units look alike."""
         epsilon = f"epsilon {self.promise.epsilon:g}"
         if sets := self._copies:
+            who = "owner" if any(len({file.owner for file in files}) > 1 for files in sets) else "patient"
             yield (
-                f"{epsilon} does not hold for {counted(len(sets), 'picture')} that several owners have: it is "
-                f"{self._worst(sets)} (leave each with one owner{LISTS_THEM})"
+                f"{epsilon} does not hold for {counted(len(sets), 'picture')} that several {who}s have: it is "
+                f"{self._worst(sets)} (leave each with one {who}{LISTS_THEM})"
             )
         if sets := self._look_alikes:
             yield (
