@@ -22,6 +22,7 @@ from quorate.data.pictures import with_pictures
 from quorate.data.public_images import about_public, public_warnings
 from quorate.data.reading.group_ids import patients_apart
 from quorate.data.reading.selection_column import CAN_TEST
+from quorate.data.reading.unsure import foreign_paths
 from quorate.data.splitting.group_split import units_of
 from quorate.data.splitting.label_records import with_relabelled
 from quorate.data.splitting.owners import Owner, Owners, read_images
@@ -110,6 +111,7 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
             _check_images(shown, findings, status, decoded=experiment.data.params.get("on_unreadable") == "skip")
             findings.summary += _notes_on_labels(images)
             findings.problems += preflight.data_problems(experiment, owners)
+            findings.problems += foreign_paths(images.findings)
             for name in sorted(plan.method.named - {*owners.clients, *owners.held_out}):
                 message = f"the method's parameters name the owner {name}, which nobody has"
                 findings.problems.append(ConfigError(message, hint=f"the owners are {listed([*shown.clients])}"))
@@ -239,6 +241,7 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
     check_copies(environment.weights, findings)
     with findings.step("reading the data") as status:
         images, unit = _site_images(site, environment.cache, findings)
+        findings.problems += foreign_paths(images.findings)
         owners = Splitter(site.data, 0, "site").first_owners(images)
         findings.warnings += data_warnings(images, owners, REPLACED)
         findings.urgent |= {str(own) for own in data_findings(images, owners) if own.kind == "groups as classes"}

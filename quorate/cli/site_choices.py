@@ -62,7 +62,7 @@ class SiteChoices:
         units = units_at(self.file) if must_look(read_site(self.file)) else None
         if not (units and (question := units.question)):
             return None
-        ways = {
+        ways: dict[LookAlikeAnswer | Literal["stop"], str] = {
             "group": f"Adopt the {counted(units.found_count, 'group')} found. Later images without a group stay out.",
             "distinct": "Confirm that the pictures differ.",
             "stop": "Remove the copies, or name the groups yourself.",
@@ -70,7 +70,7 @@ class SiteChoices:
         choosing.echo(f"\n{question.message[0].upper()}{question.message[1:]}.", err=True)
         for word, sentence in ways.items():
             choosing.echo(f"  {word:<10}{sentence}", err=True, indent=12 * " ")
-        answer: LookAlikeAnswer | Literal["stop"] = click.prompt("Answer", type=click.Choice(list(ways)), err=True)
+        answer = click.prompt("Answer", type=click.Choice(list(ways)), err=True)
         if answer == "stop":
             raise ConfigError("the site has not started", hint=question.hint)
         return answer
