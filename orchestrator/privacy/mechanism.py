@@ -7,7 +7,7 @@ With privacy per owner, an update without a mask is clipped to what its noise ex
 by themselves, and come here only to have their masks removed.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import cached_property
 from math import sqrt
 
@@ -41,13 +41,15 @@ class Mechanism:
     key_holder: its URL. Raises SettingsError if it is needed and not set.
     has_own_noise: the owners take noisy steps. `experiment` and `privacy` are then those of a run without privacy.
     members: as in `Protection`.
+    implausible: with privacy per image or group, why a sum with its NOISE cannot be genuine; empty if it can.
     received: the bytes of the sums of masks that it has sent, since the caller last set this to 0.
     """
 
     def __init__(
         self, experiment: Experiment, budget: Budget | None, run: str, key_holder: str, *, has_own_noise: bool = False,
-        members: Iterable[str] = (),
+        members: Iterable[str] = (), implausible: Callable[[Tensors], str] = lambda _: "",
     ) -> None:  # fmt: skip
+        self.implausible = implausible
         self.budget = budget
         self.members = tuple(sorted(members))
         if has_own_noise:
@@ -89,7 +91,13 @@ class Mechanism:
                 return Rejected(reason="key holder", detail=e.message)
         elif self.is_per_unit and not self._is_possible(flatten(tensors), 1):
             return Rejected(reason="implausible", detail="the sum is too large")
+        elif self.is_per_unit and (problem := self.implausible(self._with_noise(tensors, 1))):
+            return Rejected(reason="implausible", detail=problem)
         return None
+
+    def _with_noise(self, total: Tensors, count: int) -> Tensors:
+        """Per image or group: the sum of so many updates, and the deviation of its noise."""
+        return total | {NOISE: torch.tensor(self.client_noise * sqrt(count))}
 
     def step(self, updates: Iterable[Sent], count: int, form: Tensors, server: Tensors) -> tuple[Tensors, Tensors]:
         """The mean of `count` updates in float64, and the server tensors that change. Raises MaskRefused, StoreError.
@@ -102,7 +110,10 @@ class Mechanism:
         if self.privacy is None:
             return {name: t / count for name, t in total.items()}, {}
         if self.is_per_unit:
-            return total | {NOISE: torch.tensor(self.client_noise * sqrt(count))}, {}
+            total = self._with_noise(total, count)
+            if self.key_holder and (problem := self.implausible(total)):
+                raise MaskRefused(f"{problem}, so one of the masked updates is not valid")
+            return total, {}
         clip, adaptive = self.protection(server).clip, self.privacy.adaptive_clip
         mean = {name: t / self.experiment.rounds.quorum for name, t in total.items()}
         changed = {CLIP: torch.tensor(clipping.next_clip(total, count, clip, adaptive))} if adaptive else {}

@@ -488,7 +488,10 @@ class Method(Plugin, ABC):
         return omit(model, LEFT_OUT)
 
     def implausible(self, update: Tensors, model: Tensors) -> str:
-        """Why an update of the right form cannot be genuine, or an empty string. An implausible update is rejected."""
+        """Why an update of the right form cannot be genuine, or an empty string. An implausible update is rejected.
+
+        With the trait `clips` and privacy, it comes with its NOISE, and under masks it is the total of a round.
+        """
         return ""
 
     def fold(self, aggregator: Aggregator, state: "State", group: str) -> Fold:

@@ -7,6 +7,7 @@ import json
 from collections.abc import Callable, Collection, Iterable
 from contextlib import AbstractContextManager
 from dataclasses import replace
+from functools import partial
 from math import sqrt
 from statistics import fmean
 
@@ -42,7 +43,7 @@ from quorate.orchestrator.storage.commits import LARGEST, Commits, put_once
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import AggregationError, MaskRefused, RunFailed
-from quorate.schemas.messages import ClientResult, Rejected
+from quorate.schemas.messages import ALL, ClientResult, Rejected
 from quorate.schemas.privacy import WIDTH, Protection
 from quorate.schemas.run_records import Accepted, OpenTask
 
@@ -68,6 +69,10 @@ def _must_end(runtime: Runtime, lease: Lease) -> bool:
     return runtime.state.flagged(lease.run, "cancel") or runtime.is_key_holder_removed()
 
 
+def _implausible(context: Context, sums: Tensors) -> str:
+    return context.plan.method.implausible(sums, context.model.tensors[ALL])
+
+
 class ProtectedRounds:
     """Connects the mechanism and the budget with the state of a run.
 
@@ -89,7 +94,7 @@ class ProtectedRounds:
         self.sums = bool(masked) or not has_own_noise
         self.mechanism = Mechanism(
             plan.sealed_experiment, self.budget, lease.run, runtime.key_holder, has_own_noise=has_own_noise,
-            members=plan.members,
+            members=plan.members, implausible=partial(_implausible, context),
         )  # fmt: skip
         self.only_replays = bool(masked) and _must_end(runtime, lease)
         if masked:

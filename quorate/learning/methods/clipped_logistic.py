@@ -12,7 +12,7 @@ from torch import nn
 
 from quorate.compute.tensors import Tensors, omit
 from quorate.learning.method import SOLVER, Client, Method, State, Traits, Update
-from quorate.learning.privacy import private_head
+from quorate.learning.privacy import private_head, sum_lengths
 from quorate.learning.privacy.private_head import ClassWeight
 from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen
@@ -93,6 +93,10 @@ class ClippedLogistic(Method):
         sums = private_head.update(client, self.restore(client.setting, client.group, client.incoming))
         is_private = client.setting.experiment.privacy  # rounding a large sum would add to its sensitivity
         return Update({name: t if is_private else t.float() for name, t in sums.items()}, weight=1.0)
+
+    def implausible(self, update: Tensors, model: Tensors) -> str:
+        """A sum must not be longer than its count and its noise explain."""
+        return sum_lengths.excess(update)
 
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
         """Move the centre or the head."""
