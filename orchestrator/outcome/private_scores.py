@@ -34,23 +34,20 @@ def figure(share: NoisyShare) -> str:
 def sentences(report: Report) -> Iterator[str]:
     """Yield the doubts about a private model."""
     if scores := report.noisy_scores:
-        if scores.gain is not None:
+        if scores.gain is not None and not report.decline:
             yield _against_zero_shot(scores, scores.gain)
-        elif not scores.has_learned:
+        elif scores.gain is None and not scores.has_learned:
             yield f"the model does not clearly beat guessing: {ASK_SITES}"
         yield from _classes(scores)
         if silent := sorted(report.accuracy.final.keys() - set(scores.sites)):
             yield f"these scores lack the test images of {listed(silent, MOST_NAMED)}"
     elif report.privacy and report.accuracy.mean is not None and report.objective == "single_label":
         yield from _exact_classes(report, has_cure=report.privacy.unit != "client")
-    elif is_doubtful(report) and report.status == "finished":
+    elif report.status == "finished" and _lacks_scores(report):
         yield f"no score says whether the noise has spoilt the model: {ASK_SITES}"
 
 
-def is_doubtful(report: Report) -> bool:
-    """Whether the sites of a private run have not shown that its model is of use."""
-    if scores := report.noisy_scores:
-        return bool(scores.lost) or not scores.has_learned
+def _lacks_scores(report: Report) -> bool:
     return bool(report.privacy and report.privacy.unit != "client" and report.accuracy.mean is None)
 
 
@@ -60,8 +57,7 @@ def _against_zero_shot(scores: NoisyScores, difference: float) -> str:
         return f"the model does not clearly beat zero-shot (the noise hides the difference): {ASK_SITES}"
     if difference > scores.margin:
         return Detail(f"the model beats zero-shot {gain}")
-    verdict = "is worse than" if difference < -scores.margin else "does not clearly beat"
-    return f"the model {verdict} zero-shot {gain}: {ASK_SITES}"
+    return f"the model does not clearly beat zero-shot {gain}: {ASK_SITES}"
 
 
 def _classes(scores: NoisyScores) -> Iterator[str]:
