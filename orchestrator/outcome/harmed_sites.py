@@ -6,11 +6,13 @@ from quorate.infra.terminal.formatting import listed
 from quorate.schemas.from_events.decline import RISK, decline_in
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.overall import noisy_counts_at
-from quorate.schemas.scores.noisy import RARELY, NoisyCounts, NoisyScores
+from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores
 
 MOST_NAMED = 4
 MOSTLY = 0.5
 """A class with at least this recall counts as found."""
+FAR = 0.25
+"""A gap between the intervals of two recalls that is worth a warning."""
 
 
 def warnings(evaluations: Evaluations, version: int) -> Iterator[str]:
@@ -26,16 +28,15 @@ def warnings(evaluations: Evaluations, version: int) -> Iterator[str]:
     lost = {site: _lost_only_at(site, counts, classes) for site in sorted(counts)}
     if named := [f"{listed(names, MOST_NAMED)} at {site}" for site, names in lost.items() if names]:
         yield (
-            f"the model hardly finds {listed(named, MOST_NAMED)}, but it does at the other sites; their images differ "
+            f"the model finds {listed(named, MOST_NAMED)} far less often than at the other sites; their images differ "
             "or their labels contradict each other, so compare a few images of these classes between the sites"
         )
 
 
 def _lost_only_at(site: str, counts: Mapping[str, NoisyCounts], classes: Sequence[str]) -> list[str]:
-    """Exchanged labels cost two classes. A single one needs stronger evidence, because it is often chance."""
+    """Exchanged labels cost two classes. A single one is often chance, so its intervals must be far apart."""
     own = NoisyScores.of({site: counts[site]}, classes)
-    if not own.lost:
-        return []
     others = NoisyScores.of({name: sent for name, sent in counts.items() if name != site}, classes).recall
-    lost = [name for name in own.lost if name in others and others[name].is_telling and others[name].value >= MOSTLY]
-    return lost if len(lost) > 1 or any(own.recall[name].high < RARELY for name in lost) else []
+    found = [name for name in own.recall if name in others and others[name].is_telling and others[name].value >= MOSTLY]
+    lost = [name for name in found if name in own.lost]
+    return [name for name in found if others[name].low - own.recall[name].high > FAR or (name in lost and lost[1:])]

@@ -124,7 +124,7 @@ def test_a_site_whose_labels_are_outvoted_is_named_and_its_copy_needs_the_versio
     private = {"sites": SITES, "model": BACKBONE, "method": "logistic", "privacy": {"epsilon": 8, "unit": "image"}}
     report = Federation(tmp_path, images).run(read(private, "r", {})).report
     assert not report.decline
-    assert any(all(word in said for word in ("blue", "green", "north")) for said in report.warnings)
+    assert any("blue" in said and "north" in said and "amber" not in said for said in report.warnings)
 
     site = {"data": {"params": {"root": str(images / "north")}}, "private": "north"}
     (tmp_path / "site.yaml").write_text(json.dumps(site))
@@ -133,5 +133,7 @@ def test_a_site_whose_labels_are_outvoted_is_named_and_its_copy_needs_the_versio
     for words in (("predict", "r", str(own), "--variant", "all"), ("export", "r", "--to", "new")):
         with pytest.raises(ConfigError, match=f"r@{report.version}"):
             command(*words, "--plugin", BACKBONE)
-    assert quorate.load(f"r@{report.version}", variant="all", plugins=[BACKBONE]).predict(own) == ["green"]
-    assert quorate.load("r", plugins=[BACKBONE]).predict(own) == ["blue"]  # its personal model has not lost
+    assert (
+        quorate.load(f"r@{report.version}", variant="all", plugins=[BACKBONE]).predict(own.parent).count("green") > 75
+    )
+    assert quorate.load("r", plugins=[BACKBONE]).predict(own.parent).count("blue") > 75  # the personal model

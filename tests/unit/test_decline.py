@@ -108,6 +108,12 @@ def test_a_site_whose_classes_the_others_have_exchanged_is_named_with_them():
     assert not warnings(east=usual, north=usual) and not warnings(east=honest, north=honest)
 
 
+def test_one_class_needs_a_wide_gap_between_the_sites():
+    usual = counts(5, 30, ((2, 28), (2, 28), (2, 28)))
+    (said,) = warnings(east=usual, north=counts(5, 30, ((28, 5), (2, 28), (12, 18))))
+    assert "boat" in said and "cup" not in said
+
+
 def test_a_site_that_loses_is_named_although_all_together_gain():
     (said,) = warnings(east=counts(5, 60), north=counts(40, 5))
     assert "north" in said and "east" not in said
