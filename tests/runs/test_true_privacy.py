@@ -26,7 +26,7 @@ from quorate.discovery.show import private_run
 from quorate.infra import settings
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.experiment.refused_changes import changed_keys
-from quorate.orchestrator.outcome import private_scores, summary
+from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.service import submission
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import run_folder
@@ -282,4 +282,4 @@ def test_a_figure_that_the_noise_hides_is_left_out(at_sites):
     events.append(next(e for e in outcome.events if e.facts.get("noisy_counts")).model_copy(update={"facts": sent}))
     report = summary.at_version(outcome.report, events, outcome.report.version)
     said = " ".join(run_screen.summary_lines(report, Path("elsewhere"), 200))
-    assert REASONS["noise"] in said and "%" not in said and private_scores.is_doubtful(report)
+    assert REASONS["noise"] in said and "%" not in said and "does not clearly beat" in said and not report.decline
