@@ -250,7 +250,7 @@ def split_warnings(
     if changes.not_tested and not only_scores:
         yield (
             f"the test{where} leaves out {changes.not_tested:,} of the images, "
-            "because the model learns or has learned from the same images or groups"
+            "because a model may learn or has learned from the same images or groups"
         )
     if changes.shared:
         yield shared_tests_warning(changes.shared)
