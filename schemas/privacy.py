@@ -234,7 +234,8 @@ class PrivacySpent(Frozen):
     def __str__(self) -> str:
         own = f"{self.rounded:g} of {self.budget:g}"
         if self.whole_epsilon:
-            return f"epsilon {rounded_up(self.whole_epsilon):g} at delta {self.delta:g} in all, and {own} in this run"
+            whole = rounded_up(self.whole_epsilon)
+            return f"epsilon {whole:g} in all at delta {self.delta:g}, where this run alone spent {own}"
         return f"epsilon {own} at delta {self.delta:g}"
 
     @property

@@ -15,7 +15,7 @@ from quorate.schemas.advice import Flag, advise
 from quorate.schemas.from_events.measure import measure_of, owner_scores
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.objective import ACCURACY
-from quorate.schemas.privacy import unit_word
+from quorate.schemas.privacy import PrivacySpent, rounded_up, unit_word
 from quorate.schemas.report import Report
 from quorate.schemas.scores._scored import Evaluation
 from quorate.schemas.scores.central_test import CENTRAL_TEST
@@ -211,8 +211,14 @@ def facts(report: Report, later: Attachment | None) -> Iterator[Fact]:
     if own.score and scores.mean is not None and len(scores.final) > 1:
         yield Fact(f"mean over the owners{lacking}", percent(scores.mean), f"the weakest has {percent(scores.worst)}")
     if spent := report.privacy:
-        below = f"of {spent.budget:g}, delta {spent.delta:g}, per {unit_word(spent.unit)}"
-        yield Fact("epsilon spent", f"{spent.rounded:g}", below)
+        yield _epsilon_fact(spent)
+
+
+def _epsilon_fact(spent: PrivacySpent) -> Fact:
+    terms = f"delta {spent.delta:g}, per {unit_word(spent.unit)}"
+    if spent.whole_epsilon:
+        return Fact("epsilon in all", f"{rounded_up(spent.whole_epsilon):g}", f"with the earlier runs, {terms}")
+    return Fact("epsilon spent", f"{spent.rounded:g}", f"of {spent.budget:g} in this run, {terms}")
 
 
 def _fact(name: str, headline: Headline) -> Fact:

@@ -21,6 +21,7 @@ from quorate.orchestrator.outcome import (
     untested,
 )
 from quorate.orchestrator.outcome._sentences import Answer, Detail
+from quorate.orchestrator.storage.whole_privacy import with_earlier
 from quorate.reports import (
     _circumstances,
     _classes,
@@ -110,7 +111,7 @@ def _as_shown(report: Report, events: Sequence[Event], attached: Attached) -> Re
     over = {summary.pause_warning(facts) for _, facts in of_type(events, PausedEvent) if report.status == "finished"}
     warnings = [f"cannot read {FOLDER}/{name}; delete it, and attach that result again" for name in attached.damaged]
     warnings += [warning for warning in report.warnings if warning not in over]
-    return report.model_copy(update={"warnings": tuple(warnings)})
+    return report.model_copy(update={"warnings": tuple(warnings), "privacy": with_earlier(report.privacy, events)})
 
 
 def so_far(run: RunTimeline, events: Sequence[Event], room: Room, version: int) -> Document:

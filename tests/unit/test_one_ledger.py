@@ -175,7 +175,7 @@ def test_the_newest_ledger_cures_an_older_backup_without_a_charge(coordinator, b
 @pytest.mark.parametrize("accounting", ["exact", "sum"])
 def test_a_site_that_has_lost_its_whole_folder_gets_its_spending_back(coordinator, accounting):
     Path("north/site.yaml").write_text(
-        f"data: {{name: folder}}\npolicy: {{protection: noise, accounting: {accounting}}}\n"
+        f"data: {{params: {{root: images}}}}\npolicy: {{protection: noise, accounting: {accounting}}}\n"
     )
     shutil.copytree("north", "new")
     spend(coordinator, "stored", range(1), epsilon=3, noise_multiplier=None)

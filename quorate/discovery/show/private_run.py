@@ -11,7 +11,7 @@ from quorate.discovery.twins import file_size
 from quorate.schemas.advice import Command, Flag, Wording, advise
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.objective import Objective
-from quorate.schemas.policy import DELTA, RUN_EPSILON
+from quorate.schemas.policy import DELTA
 from quorate.schemas.site_terms import SiteTerms, rounded_down
 
 MOST_DECODED, MOST_BYTES_DECODED = 3000, 200_000_000
@@ -74,7 +74,7 @@ class PrivateRun:
 
 def _affordable(terms: SiteTerms) -> float:
     """The epsilon of the site's next run. With less than half of it left, its owner had better be asked for more."""
-    usual = min(RUN_EPSILON, terms.policy.epsilon or RUN_EPSILON)
+    usual = terms.policy.usual_epsilon
     return min(usual, rounded_down(terms.left)) if 2 * terms.left >= usual else usual
 
 
