@@ -3,6 +3,7 @@
 The record of a simulation is stored with its run. That of a site stays at the site.
 """
 
+import operator
 from typing import Annotated, Literal
 
 from pydantic import Field, StringConstraints
@@ -79,7 +80,7 @@ class EarlierRun(Frozen):
     classes: tuple[str, ...] = Field(default=(), exclude_if=lambda classes: not classes)
     images_in_folds: int = Field(default=0, ge=0, le=2**53, exclude_if=lambda count: not count)
     new_sites: tuple[Name, ...] = Field(default=(), exclude_if=lambda sites: not sites)
-    privacy: Guarantee | None = Field(default=None, exclude_if=lambda privacy: privacy is None)
+    privacy: Guarantee | None = Field(default=None, exclude_if=operator.not_)
 
 
 def shared_tests_warning(images: int) -> str:

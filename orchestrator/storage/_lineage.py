@@ -44,7 +44,7 @@ def recorded(path: str, facts: AdapterFacts) -> list[dict[str, object]]:
     """The ancestors of a run that starts from the adapter at this path, as its journal holds them."""
     folder = run_folder.find_adapter(Path(path)).parent
     latest, *others = _of_export(folder, facts) or lineage(facts.run, facts.version, _journal_beside(folder, facts))
-    privacy = latest.privacy or whole_privacy.on_disk(path, facts.run, facts.version, facts.first_sha256)
+    privacy = whole_privacy.of_ancestor(latest, path, facts.first_sha256)
     return [ancestor.model_dump(mode="json") for ancestor in (latest.model_copy(update={"privacy": privacy}), *others)]
 
 

@@ -13,7 +13,7 @@ from quorate.learning.privacy.accounting import cost_of, epsilon_of
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.events import ClosedEvent, ContinuedEvent, StartedEvent, first, of_type
+from quorate.schemas.events import Ancestor, ClosedEvent, ContinuedEvent, StartedEvent, first, of_type
 from quorate.schemas.privacy import Guarantee, Privacy, PrivacySpent
 from quorate.schemas.run_records import Event
 
@@ -42,14 +42,20 @@ def of_model(events: Sequence[Event], version: int | None = None) -> Guarantee |
     return own
 
 
-def on_disk(path: str, run: str, version: int, sha256: str, before: float = inf) -> Guarantee | None:
-    """Return the guarantee of a model whose run is still here. before: Unix seconds; its run began earlier."""
-    for file in (Path(path), run_folder.FOLDER / run / run_folder.ADAPTER, run_folder.FOLDER / run / run_folder.BEST):
+def of_ancestor(ancestor: Ancestor, path: str, sha256: str, before: float = inf) -> Guarantee | None:
+    """Return the guarantee of the model with this path and hash: as recorded, or else from the folder of its run.
+
+    before: in Unix seconds. A run that began later is another one of that name.
+    """
+    if ancestor.privacy:
+        return ancestor.privacy
+    folder = run_folder.FOLDER / ancestor.run
+    for file in (Path(path), folder / run_folder.ADAPTER, folder / run_folder.BEST):
         with suppress(ConfigError):
             events = read_journal(file.parent)
-            may_be_it = _of_run(events, version) and events[0].wall < before
+            may_be_it = _of_run(events, ancestor.version) and events[0].wall < before
             if may_be_it and run_folder.checked_adapter(file).facts.first_sha256 == sha256:
-                return of_model(events, version)
+                return of_model(events, ancestor.version)
     return None
 
 
@@ -64,11 +70,9 @@ def _of_run(events: Sequence[Event], version: int | None) -> Guarantee | None:
 
 
 def _of_earlier_model(events: Sequence[Event]) -> Guarantee | None:
-    """A stored run may not have recorded it."""
     started = first(events, StartedEvent)
     start = first(events, ContinuedEvent)
     if not start.run:
         return started.earlier_privacy
-    if start.ancestors and start.ancestors[0].privacy:
-        return start.ancestors[0].privacy
-    return on_disk(str(started.experiment.get("start_from")), start.run, start.version, start.sha256, events[0].wall)
+    earlier = next(iter(start.ancestors), Ancestor(run=start.run, version=start.version))
+    return of_ancestor(earlier, str(started.experiment.get("start_from")), start.sha256, events[0].wall)

@@ -53,7 +53,7 @@ def test_the_report_the_page_and_the_card_give_the_total_of_a_chain_whose_runs_a
     shown = f"{rounded_up(total(3)):g}"
     command("report", "mar", "--html", "mar.html")
     assert f"epsilon {shown} " in " ".join(command("report", "mar").split())
-    assert f">{shown}<" in Path("mar.html").read_text()
+    assert f"<dd>{shown} " in Path("mar.html").read_text()
     assert f"epsilon {rounded_up(total(2)):g} " in Path("exported/README.md").read_text()
 
 
