@@ -66,8 +66,8 @@ def opened_model(
     """
     with loading_torch():
         from quorate.compute.device import use_exact_arithmetic  # noqa: PLC0415
+        from quorate.use.description import require_choice_to_serve  # noqa: PLC0415
         from quorate.use.open_model import open_model, open_other  # noqa: PLC0415
-        from quorate.use.serving.model_choice import require_choice  # noqa: PLC0415
 
     use_exact_arithmetic()
     with open_other(wanted, against) if against else open_model(wanted) as opened:
@@ -77,7 +77,7 @@ def opened_model(
                 print_note(note)
             raise ModelNotChosen(error.message, hint=_for_second_model(error.hint)) if against else error
         if is_served:
-            require_choice(wanted, opened.adapter.facts, opened.file.parent)
+            require_choice_to_serve(wanted, opened.adapter.facts, opened.file.parent)
         notes = opened.notes_on_choice if against or not classifies else opened.notes
         for note in notes if verbose else _in_brief(notes):
             print_note("--against: " + _for_second_model(note) if against else note)

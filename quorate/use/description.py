@@ -15,7 +15,7 @@ from quorate.infra.terminal.formatting import listed, percent
 from quorate.learning.inference.adapter_file import Adapter, by_group, personal_steps, read_adapter
 from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.outcome._sentences import MOST_NAMED
-from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage import personal_models, run_folder
 from quorate.orchestrator.storage.journal import read_beginning, read_ends, read_journal, read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.snapshots import is_snapshot
@@ -34,6 +34,8 @@ from quorate.schemas.method_profile import profile_of
 from quorate.schemas.report import Report
 from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.use.client_model import CLIENTS, has_personal_models
+from quorate.workers.governance.kept_results import KeptResults
+from quorate.workers.governance.site_file import site_here
 
 CONFIG, KEY = "config.json", "description"
 """Where an export has the description of its model."""
@@ -144,6 +146,30 @@ def missing_choice(adapter: Adapter, source: Source, description: Description | 
     owners = shortened(_way_to_owners(facts, source), read_short_names(source.file.parent))
     default = Flag("variant", facts.group or ALL)
     return ModelNotChosen(message, hint=advise("{}; {} takes {}", owners, default, description.model))
+
+
+def require_choice_to_serve(wanted: Wanted, facts: AdapterFacts, folder: Path) -> None:
+    """Raise ModelNotChosen if the folder is a site's copy of a private run with several models, and none is named."""
+    started = first(read_beginning(folder), StartedEvent)
+    if wanted.group or wanted.client or not (started.site and started.experiment.get("privacy")):
+        return
+    if owners := [*personal_models.references(read_journal(folder), facts.version), *_kept_owners(wanted, facts)]:
+        hint = advise(
+            "{} serves the personal one, which has no noise, so its answers can reveal this site's images; "
+            "{} serves the joint one, which is private, but usually worse here",
+            Flag("owner", owners[0]),
+            Flag("variant", ALL),
+        )
+        raise ModelNotChosen("this site has a joint model and a personal one, so choose which to serve", hint=hint)
+
+
+def _kept_owners(wanted: Wanted, facts: AdapterFacts) -> list[str]:
+    """The owners of whom the site here keeps a personal model of this version."""
+    site = site_here(wanted.site)
+    if site is None or facts.version not in (results := KeptResults(site.private)).versions(facts.run):
+        return []
+    kept = results.read(facts.run, facts.version).values()
+    return [result.client for evaluation in kept for result in evaluation.results if result.private]
 
 
 def _described(adapter: Adapter, source: Source) -> Description | None:
