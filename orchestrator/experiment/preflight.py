@@ -15,6 +15,7 @@ from quorate.data.image_list_cache import ImageListCache
 from quorate.data.images import UNREADABLE_HINT, Images
 from quorate.data.public_images import public_warnings, read_public, require_enough
 from quorate.data.reading.group_ids import patients_apart
+from quorate.data.reading.unsure import foreign_paths
 from quorate.data.splitting import owners as data_owners
 from quorate.data.splitting.central_images import without_owned_tests
 from quorate.data.splitting.label_records import changed_labels, relabelled_since
@@ -131,7 +132,7 @@ def check_locally(plan: Plan, environment: Settings, console: Console, *, begun:
     Raises ConfigError, DataError, PluginError.
     """
     with Status(console, "reading the data"):
-        owners = usable_owners(plan.experiment, environment)
+        owners = usable_owners(plan.experiment, environment, is_new=not begun)
         public = () if begun else public_images(plan, environment)
     with Status(console, "loading the backbone", LOADING_S):
         # The plan's backbone would keep its weights in memory, beside those of the worker.
@@ -210,13 +211,18 @@ def _check_owners(record: SplitRecord | None, last: Commit, owners: Owners) -> N
         raise DataError(f"the labels of {counted(count, 'image')} have changed")
 
 
-def usable_owners(experiment: Experiment, environment: Settings) -> Owners:
-    """Who owns which images, if the run can work with them here. Raises ConfigError, DataError."""
+def usable_owners(experiment: Experiment, environment: Settings, *, is_new: bool = False) -> Owners:
+    """Who owns which images, if the run can work with them here. Raises ConfigError, DataError.
+
+    is_new: the run has not begun, so it must not take the patients of other images.
+    """
     if experiment.data is None:
         raise ConfigError("this experiment needs the workers of its sites", hint="set QUORATE_BUS to a Redis URL")
     for problem in missing_files(experiment):
         raise problem
-    owners = read_owners(experiment, environment)
+    images, owners = read_data(experiment, environment)
+    for error in foreign_paths(images.findings) if is_new else ():
+        raise error
     for problem in data_problems(experiment, owners):
         raise problem
     return owners

@@ -11,8 +11,9 @@ from quorate.cli.init import init
 from quorate.data.reading.unsure import Unsure, foreign_paths
 from quorate.discovery.options import Option, Question
 from quorate.schemas.errors import DataError
-from tests.support.layouts import answered, found_unasked, photos, table, texts
+from tests.support.layouts import answered, found_unasked, photos, run_init, table, texts
 from tests.support.reading import read_data, read_table
+from tests.support.site_federation import command
 
 PETS = ("cat", "dog")
 NUMBERS = range(20)
@@ -142,9 +143,33 @@ def test_a_run_that_began_with_such_patients_keeps_them_but_no_new_one_may():
         assert "match: name" in str(error)
 
 
+def without_the_answer(*words):
+    """Return the file that `init` writes for the patients of other folders, without its key `match`."""
+    draw_classes()
+    write_patients(lambda i: f"other_study/x{i}.png")
+    run_init("data", "--match", "name", "--to", "e.yaml", *words)
+    lines = Path("e.yaml").read_text().splitlines(keepends=True)
+    Path("e.yaml").write_text("".join(line for line in lines if not line.strip().startswith("match:")))
+    return "e.yaml"
+
+
+@pytest.mark.slow
+def test_a_new_run_stops_at_such_patients():
+    with pytest.raises(DataError, match=r"other_study/x0\.png.*match: name"):
+        quorate.run(without_the_answer("--backbone", "tiny"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("words", [["--backbone", "tiny"], ["--site"]], ids=["experiment", "site"])
+def test_check_stops_at_such_patients(words):
+    done = command("check", without_the_answer(*words))
+    assert done.exit_code == 2
+    assert "other_study/x0.png" in done.output
+
+
 def test_match_path_leaves_out_only_the_patients_of_other_folders():
     draw_classes()
-    write_patients(lambda i: f"images/{PETS[i // 10]}/x{i}.png" if i > 1 else f"other_study/x{i}.png")
+    write_patients(lambda i: f"images/{PETS[i // 10]}/x{i}.png" if i > 1 else f"D:/old/x{i}.png")
     images = found_unasked("data", "--match", "path").images
     assert {path.name for path, group in zip(images.paths, images.groups, strict=True) if not group} == {
         "x0.png",
