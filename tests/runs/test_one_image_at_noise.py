@@ -271,8 +271,11 @@ def test_a_stray_folder_leaves_a_given_split_as_it_is(tmp_path, undisturbed, pla
 @pytest.mark.parametrize("layout", ["table", "patients"])
 @pytest.mark.parametrize(
     "damage",
-    ["deleted", "with another patient", "a stray comma", "a stray quotation mark", "cut off", "a broken formula"],
-)
+    [
+        "deleted", "with another patient", "a stray comma", "a stray quotation mark", "cut off", "a broken formula",
+        "another folder",
+    ],
+)  # fmt: skip
 def test_an_image_whose_patients_row_is_damaged_stays_out_and_its_owner_hears_of_it(tmp_path, layout, damage):
     with capture_logs() as logs:
         run = talk(tmp_path, layout, "before", OF_ROWS[damage])
@@ -305,6 +308,15 @@ def test_one_verified_row_casts_no_doubt_on_the_others_and_one_rejected_row_stay
     (tmp_path / "own/table.csv").write_text("\n".join([*rows, ""]))
     run.start_worker()
     assert set(run.sides()) == {Path(name).name for name in names("")[1:]}
+
+
+@pytest.mark.parametrize("level", ["noise", "none"])
+def test_patients_of_another_study_stop_a_run_at_a_site_that_has_joined(tmp_path, level):
+    data = with_patients(tmp_path / "own")
+    table = tmp_path / "own/table.csv"
+    table.write_text(re.sub(r"(?m)^\w+/", "other_study/", table.read_text()))
+    site = Hospital(tmp_path, data, policy={"protection": level}, privacy=PRIVACY | {"unit": "auto"})
+    assert site.bench.fail(site.office.task("describe", "d")).unreadable
 
 
 def test_a_worker_starts_beside_a_stray_file_only_with_noise(tmp_path):

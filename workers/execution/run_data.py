@@ -12,6 +12,7 @@ from quorate.data.image_list_cache import FileId, ImageListCache
 from quorate.data.images import Images
 from quorate.data.pictures import with_pictures
 from quorate.data.reading.group_ids import patients_apart
+from quorate.data.reading.unsure import foreign_paths
 from quorate.data.splitting._scoring_split import ScoringSplitter
 from quorate.data.splitting.central_images import with_central_keys
 from quorate.data.splitting.copy_records import with_copy_sets, with_recorded_copies
@@ -92,6 +93,8 @@ class RunData:
         images = self._splitter.with_copies(self._listed(refresh=not fixed), self._cache, *earlier)
         record, changes = self._splitter.decide(images, earlier)
         namesake = self._records.read(self._run, draft=self._splitter.cross_validates) if self._records else None
+        if self._site and not namesake and (errors := foreign_paths(images.findings)):
+            raise errors[0]
         if namesake and _sides(namesake) != _sides(record):
             record = self._beside(namesake.without_labels(), images, earlier)
         if not self._setting.experiment.evaluate.all_images:

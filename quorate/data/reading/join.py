@@ -145,7 +145,9 @@ class JoinedTable:
             missing = (key for key in rows if not found[key] and self._has_other_folders(key))
             foreign += [row for key in missing for row in rows[key]]
             has_paths |= any(found.values())
-        if foreign and (unsure := self._about_names(foreign, has_paths=has_paths)):
+        if is_skipping():  # a warning would stop the run
+            self.errors += [(row, DataError(f"no image has the path {self._written_key(row)!r}")) for row in foreign]
+        elif foreign and (unsure := self._about_names(foreign, has_paths=has_paths)):
             cure = f"add `match: path` to the entry {self._pattern} in `tables`" if has_paths else "correct its paths"
             fix = f"if the table means these images, add `match: name` to data.params; otherwise {cure}"
             self.unsettled.append(replace(unsure.as_warning(FOREIGN_PATHS), fix=fix, paths=[self._pattern]))
