@@ -44,9 +44,9 @@ MOMENTUM, DISTANCE, MOST_DISTANCE = 0.4, 100.0, 1000.0
 """The sum of all step sizes is DISTANCE for 100 units per standard deviation of the whole run's noise."""
 ADJUSTMENT, LABEL_ADJUSTMENT = 1.5, 0.5
 """The factors of the prior that balance classes and labels. They make up for the clipping, which changes that too."""
-TOO_FEW, ENOUGH = 4.0, 16.0
-"""In units per class and per standard deviation of the whole run's noise. Between them, the steps grow from nothing to
-their full length."""
+FIRST_STEPS, FULL_STEPS, FULL_CENTRING = 4.0, 16.0, 48.0
+"""In units per class and per standard deviation of the whole run's noise. Below the first, the head stays as it starts.
+Its steps then grow to their full length. From there on, the first head turns from zero-shot into the centred one."""
 RARE, CLEARLY = 0.2, 2.0
 """A class is rare if it has less than this share of the commonest one's units, by so many deviations of the noise."""
 
@@ -78,7 +78,7 @@ class Solver:
     done, rounds: how many rounds have been merged, and how many there will be. logit_scale: the backbone's.
     is_new: the head starts as zero-shot. has_labels: an image may have several.
     is_balanced: the classes are, or may be once they are counted. has_rare_class: they are, and the counts show one.
-    is_cautious: the descent begins at the start as it is, and with few units it stays near that.
+    is_cautious: with few units, the head stays near its start.
     """
 
     columns: torch.Tensor
@@ -138,13 +138,13 @@ class Solver:
         sums.index_put_((self.places.long(),), numbers, accumulate=True)  # on a GPU, `index_add` has no fixed order
         return functional.normalize(sums.T.contiguous(), dim=1)
 
-    def trust(self, noise: float) -> float:
-        """Return the share of a full step that the units justify, 0 to 1. noise: that in one round's sum."""
+    def trust(self, noise: float, least: float, enough: float) -> float:
+        """Return a number that rises from 0 to 1 between two figures such as FIRST_STEPS. noise: in one round's sum."""
         if not (noise and self.is_cautious):
             return 1.0
         certain = float(self.units) - CLEARLY * noise / ONE
         clarity = certain / len(self.shares) * sqrt(max(1.0, float(self.rounds))) / noise
-        return min(max((clarity - TOO_FEW) / (ENOUGH - TOO_FEW), 0.0), 1.0)
+        return min(max((clarity - least) / (enough - least), 0.0), 1.0)
 
     def step_size(self, noise: float) -> float:
         """Return the factor of a summed gradient. noise: that in one round's sum."""
@@ -152,7 +152,7 @@ class Solver:
         rounds = max(1.0, float(self.rounds))
         clarity = units * sqrt(rounds) / noise if noise else inf
         distance: float = min(DISTANCE * (clarity / 100) ** 0.75, MOST_DISTANCE)
-        return self.trust(noise) * distance / max(1, rounds - self.centring) / units
+        return self.trust(noise, FIRST_STEPS, FULL_STEPS) * distance / max(1, rounds - self.centring) / units
 
 
 def has_rare_class(model: Tensors) -> bool:
@@ -269,9 +269,8 @@ def merge(state: State, sums: Tensors, step: float, class_weight: ClassWeight) -
         server = {VELOCITY: MOMENTUM * server.get(VELOCITY, 0.0) + (1 - MOMENTUM) * _gradient(solver, sums[GRADIENT])}
         model = _moved(model, solver, -step * solver.step_size(noise) * server[VELOCITY])
     solver = replace(solver, done=solver.done + 1)
-    keeps_zero_shot = solver.is_cautious and not solver.has_labels  # labels need a bias that suits their shares
-    if solver.done == solver.centring and solver.is_new and not keeps_zero_shot:
-        model = model | _first_head(model["weight"], solver)
+    if solver.done == solver.centring and solver.is_new:
+        model = model | _first_head(model["weight"], solver, noise)
     return replace(state, tensors={ALL: model | solver.tensors()}, server=server)
 
 
@@ -314,10 +313,11 @@ def _recounted(solver: Solver, total: torch.Tensor, noise: float) -> Solver:
     return replace(solver, shares=shares.clamp(least, 1 - least))
 
 
-def _first_head(texts: torch.Tensor, solver: Solver) -> Tensors:
-    """Zero-shot on centred features."""
-    weight = ZERO_SHOT * solver.estimate.radius * texts
-    bias = -solver.length * weight @ solver.centre[: weight.shape[1]]
+def _first_head(texts: torch.Tensor, solver: Solver, noise: float) -> Tensors:
+    """Zero-shot on centred features, or plain zero-shot as far as the units are few. Labels need the centred one."""
+    trust = 1.0 if solver.has_labels else solver.trust(noise, FULL_STEPS, FULL_CENTRING)
+    weight = (1 - trust + trust * ZERO_SHOT * solver.estimate.radius) * texts
+    bias = -trust * solver.length * weight @ solver.centre[: weight.shape[1]]
     if solver.has_labels and not solver.is_balanced:
         bias[:-1] += solver.prior / solver.logit_scale
     return {"weight": weight, "bias": bias}
