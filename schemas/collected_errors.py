@@ -1,4 +1,7 @@
-"""Reports several errors at once: a check of many items continues after an error."""
+"""Lets a check of many files or rows continue after an error: to report several at once, or to pass over them.
+
+A site at the level `noise` passes over them, because a failure would tell the coordinator of a single image.
+"""
 
 import time
 from collections.abc import Iterator
@@ -15,6 +18,7 @@ FURTHER_S = 3.0
 """How long a check continues after its first error, because the user should not have to wait for a million files."""
 
 _COLLECTED: ContextVar[list[DataError] | None] = ContextVar("collected", default=None)
+_SKIPPED: ContextVar[list[DataError] | None] = ContextVar("skipped", default=None)
 
 
 @contextmanager
@@ -71,3 +75,32 @@ class ErrorCollector:
             for error in others:
                 error.others = ()
             raise first
+
+
+@contextmanager
+def skipping_errors() -> Iterator[list[DataError]]:
+    """In this block, readers leave out what they cannot use, and add the reasons to the list."""
+    errors: list[DataError] = []
+    with set_to(_SKIPPED, errors):
+        yield errors
+
+
+def is_skipping() -> bool:
+    """Whether the caller is in such a block."""
+    return _SKIPPED.get() is not None
+
+
+def raise_or_skip(error: DataError) -> None:
+    """Raise an error about one file or row. If this returns, the caller must leave that one out."""
+    if (skipped := _SKIPPED.get()) is None:
+        raise error
+    skipped.append(error.with_traceback(None))
+
+
+@contextmanager
+def skippable() -> Iterator[None]:
+    """Apply `raise_or_skip` to a DataError of this block."""
+    try:
+        yield
+    except DataError as e:
+        raise_or_skip(e)

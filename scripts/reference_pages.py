@@ -56,7 +56,7 @@ No single file or row makes the site refuse a task, fail at it, or withhold its 
 | a table names the patients, and lacks an image's row | leaves it out |
 | an image has a class that `classes` in site.yaml or the run lacks | leaves it out |
 | one of an image's several labels is not in the run | ignores that label |
-| an image has no patient, and the unit is `group` or the site [had groups before it](../sites.md#pictures-that-look-alike) | leaves it out |
+| an image has no patient, and the unit is `group` or the site began with groups | leaves it out |
 | a file is deleted, damaged or replaced during a run | goes on without it |
 | a file is added or a row is edited during a run | uses that from the next run on |
 | it has no image to train or to test on | sends only the noise |
@@ -66,8 +66,9 @@ Its log says what it has left out. A table that is wholly unreadable stops it be
 `classes` names none. The run then takes those of the other sites, or `model.classes`.
 
 A *unit* of privacy is a patient where the data name one, and else a picture, which is its decoded pixels. A file that
-patients share does not join them. No unit is both trained on and tested on: the site leaves out such test images, also
-in a given split. Units and their sides are fixed from the run's first update on.
+patients share does not join them. If two sources name groups, such as a table and DICOM's ids, a group of the first
+joins that of the second which most of its images have. No unit is both trained on and tested on: the site leaves out
+such test images, also in a given split. Units and their sides are fixed from the run's first update on.
 
 **The shape of the data is not covered.** The site reads from all its files whether they have a given split, a held-out
 domain or any patients, and what the ids of DICOM files mean. So the only image of such a part can change how it reads

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate.infra.formats.text_encoding import decode, text_before
+from quorate.schemas.collected_errors import is_skipping, raise_or_skip
 from quorate.schemas.errors import DataError
 
 SUFFIXES = (".json", ".jsonl", ".ndjson")
@@ -72,20 +73,28 @@ def parse(data: bytes) -> Any:
     try:
         return json.loads(text)
     except json.JSONDecodeError as e:
-        if e.msg != "Extra data":
+        if e.msg != "Extra data" and not (is_skipping() and _has_a_record_per_line(text)):
             raise
     values = []
     for number, line in enumerate(io.StringIO(text, newline=None), start=1):
         try:
             values += [json.loads(line.rstrip())] if line.strip() else []
         except json.JSONDecodeError as e:
-            raise ValueError(f"{e.msg}: line {number} column {e.colno}") from None
+            reason = f"{e.msg}: line {number} column {e.colno}"
+            if not is_skipping():
+                raise ValueError(reason) from None
+            raise_or_skip(DataError(f"a line is not JSON: {reason}"))
     return values
+
+
+def _has_a_record_per_line(text: str) -> bool:
+    lines = text.splitlines()
+    return 2 * sum(line.startswith("{") and line.endswith("}") for line in lines) > len(lines)
 
 
 def _text(data: bytes) -> str:
     try:
-        return decode(data).text
+        return decode(data, errors="replace" if is_skipping() else "strict").text
     except UnicodeDecodeError as e:
         line = 1 + text_before(e).count("\n")
         raise ValueError(f"line {line} is not UTF-8 text") from None

@@ -22,8 +22,8 @@ from quorate.infra.formats.text_encoding import decode, text_before
 from quorate.infra.formats.workbooks import BEGINNINGS, Formatting, read_workbook
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import digest
+from quorate.schemas.collected_errors import is_skipping, raise_or_skip
 from quorate.schemas.errors import DataError
-from quorate.schemas.skipped_errors import is_skipping, raise_or_skip
 
 LARGEST = 128 * 2**20
 """Bytes of the largest file."""
@@ -42,7 +42,9 @@ EVERY_SPACE = "  "
 """Unlike a single space, this separator also cuts what stands before a file's name, as in lines of `label path`."""
 ALL_SEPARATORS = (*SEPARATORS, "|", " ", EVERY_SPACE)
 
-_NOT_TEXT = re.compile("[\0\N{REPLACEMENT CHARACTER}]")
+GARBLED = "\N{REPLACEMENT CHARACTER}"
+"""Stands for bytes that the encoding does not allow, if their error is skipped."""
+
 _FILE_NAME = re.compile(r".*\.[a-zA-Z][a-zA-Z0-9]{2,4}")
 _CAPTIONS = re.compile(rb"(?i)(?!.*(label|class))(.*\t)?(title|caption)[\t\r\n]")
 _FLICKR30K = re.compile(rb"image_name\| ?comment_number\|")
@@ -97,22 +99,30 @@ class Table:
     def without_broken_lines(self) -> "Table":
         """The table with a blank for each line that `rows` would stop at, or that is not text. See `raise_or_skip`."""
         lines = io.StringIO(self.data.decode(), newline="").readlines()
-        unreadable = (i for i, line in enumerate(lines) if len(line) > LONGEST or _NOT_TEXT.search(line))
+        unreadable = (i for i, line in enumerate(lines) if len(line) > LONGEST or "\0" in line)
         for place in chain(unreadable, self._broken_rows(lines)):
             raise_or_skip(DataError(f"{self.file}: line {place + 1} cannot be read as a row"))
             lines[place] = "\n"
         return replace(self, data="".join(lines).encode())
 
     def _broken_rows(self, lines: Sequence[str]) -> Iterator[int]:
-        """Yield the place of each line that begins a row that is not CSV, and go on at the next line."""
+        """Yield the place of each line that begins a row that is not CSV, and go on at the next line.
+
+        A cell that holds a whole line with as many separators as the header was opened by a stray quotation mark.
+        """
         start = 0
+        width = max(1, "".join(lines[self.top - 1 : self.top]).count(self.separator[0]))
         while start < len(lines):
             reader = self._reader(lines[i] for i in range(start, len(lines)))
             done = 0
             with suppress(csv.Error):
-                for _ in reader:
+                for cells in reader:
+                    further = (line for cell in cells for line in cell.split("\n")[1:])
+                    if any(line.count(self.separator[0]) >= width for line in further):
+                        break
                     done = reader.line_num
-                return
+                else:
+                    return
             yield start + done
             start += done + 1
 
@@ -166,8 +176,19 @@ def open_table(
         return Table(file, json_tables.as_csv(file, data))
     text = _decoded(file, data, encoding or "utf-8")
     separators = ["|"] if _FLICKR30K.match(text.data) else separators
-    table = max((_best_header(replace(text, separator=s), fit) for s in separators), key=lambda pair: pair[0])[1]
-    return table.without_broken_lines() if is_skipping() else table
+    choices = [_best_header(replace(text, separator=s), fit) for s in separators]
+    if not is_skipping():
+        return max(choices, key=lambda pair: pair[0])[1]
+    return max(choices, key=lambda pair: (pair[0], _fitting_rows(*pair, fit)))[1].without_broken_lines()
+
+
+def _fitting_rows(score: int, table: Table, fit: Fit) -> int:
+    """How many of the first rows have the best score. Without a header, a single one must not choose the separator."""
+    count = 0
+    with suppress(DataError):
+        for _, cells in islice(table.rows(), TOP):
+            count += fit(cells) == score
+    return count
 
 
 def with_joined_header(table: Table, fit: Fit) -> Table:
@@ -232,9 +253,10 @@ def _best_header(table: Table, fit: Fit) -> tuple[int, Table]:
 def _decoded(file: Path, data: bytes, encoding: str) -> Table:
     """The table in a text file. Raises DataError if it is not text of that encoding."""
     try:
-        text, used = decode(data, encoding, "replace" if is_skipping() else "strict")
+        text, used = decode(data, encoding)
     except UnicodeDecodeError as e:
-        raise _wrong_encoding(file, e, decode(data, encoding, "replace").encoding) from None
+        text, used = decode(data, encoding, "replace")
+        raise_or_skip(_wrong_encoding(file, e, used))
     if "\0" in text and not is_skipping():
         row = _last_row(text[: text.index("\0")])
         hint = "save it as UTF-8; or, for UTF-16, set `encoding: utf-16-le` or add " + Flag("encoding", "utf-16-le")

@@ -14,7 +14,7 @@ from quorate.data.encoding.features import Features
 from quorate.data.image_list_cache import ImageListCache
 from quorate.data.images import UNREADABLE_HINT, Images
 from quorate.data.public_images import public_warnings, read_public, require_enough
-from quorate.data.reading.group_ids import patients_apart
+from quorate.data.reading.group_rules import patients_apart
 from quorate.data.reading.unsure import foreign_paths
 from quorate.data.splitting import owners as data_owners
 from quorate.data.splitting.central_images import without_owned_tests

@@ -34,7 +34,6 @@ from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.visitors import VisitorsChoice
 from quorate.schemas.migrations import causes as stored_causes
-from quorate.schemas.migrations import declines as stored_declines
 from quorate.schemas.migrations import exposures as stored_exposures
 from quorate.schemas.migrations import headlines as stored_headlines
 from quorate.schemas.report import Report
@@ -221,7 +220,7 @@ def stored_report(path: Path) -> Report:
         raise ConfigError(f"{path} is not a report: {str(e).splitlines()[0]}") from None
     with suppress(ConfigError):  # those who need the journal say that it is damaged
         report = stored_headlines.with_headline(report, lambda: read_journal(path.parent))
-        report = stored_declines.with_decline(report, lambda: read_journal(path.parent))
+        report = stored_headlines.with_decline(report, lambda: read_journal(path.parent))
     return report
 
 

@@ -20,7 +20,7 @@ from quorate.data.image_copies import with_copies
 from quorate.data.images import UNREADABLE_HINT, Images
 from quorate.data.pictures import with_pictures
 from quorate.data.public_images import about_public, public_warnings
-from quorate.data.reading.group_ids import patients_apart
+from quorate.data.reading.group_rules import patients_apart
 from quorate.data.reading.selection_column import CAN_TEST
 from quorate.data.reading.unsure import foreign_paths
 from quorate.data.splitting.group_split import units_of

@@ -27,6 +27,9 @@ from quorate.workers.governance.summary import class_warnings
 if TYPE_CHECKING:
     from quorate.workers.privacy.look_alike_question import SiteUnits
 
+_ANSWER = re.compile(r"^look_alikes:.*\n?", re.MULTILINE)
+"""The answer about pictures that look alike. It does not hold for other data."""
+
 
 def write_file(target: Path, text: str) -> None:
     """Write the whole file. Raises ConfigError."""
@@ -108,7 +111,9 @@ def _with_new_data(target: Path, text: str) -> YamlText | None:
         keys = {"data", *old.main_keys()}
         if is_site_file(keys) or keys & {"policy", "key_holder", "private"}:
             section = text[text.index("\ndata:") + 1 :]
-            return _without_comment(old).with_entry(section)
+            new = _without_comment(old).with_entry(section)
+            is_same = new.text == _without_comment(old).text
+            return new if is_same else replace(new, text=_ANSWER.sub("", new.text))
     return None
 
 

@@ -11,7 +11,7 @@ from pydantic_core import to_jsonable_python
 
 from quorate.cli.options import JSON, SITE
 from quorate.infra.terminal import formatting
-from quorate.infra.terminal.formatting import counted, echo, one_line, print_error, print_lines
+from quorate.infra.terminal.formatting import counted, echo, one_line, print_error, print_lines, print_warning
 from quorate.reports import ledger_text
 from quorate.schemas.advice import Command, joined
 from quorate.schemas.errors import ConfigError
@@ -22,6 +22,7 @@ from quorate.schemas.site_terms import rounded_down
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.site_file import read_site_file
 from quorate.workers.governance.spending import Spending
+from quorate.workers.governance.tally import Shortfall
 from quorate.workers.governance.unit_record import recorded_unit
 
 INDENT = "    "
@@ -58,12 +59,15 @@ def _print_summary(records: Iterator[SentRecord], site: SiteData, as_json: bool)
     if as_json:
         click.echo(json.dumps(to_jsonable_python([vars(summary) for summary in summaries]), indent=2))
         return
+    lost = Shortfall(site).in_words()
+    for line in lost:
+        print_warning(line)
     if not summaries:
-        click.echo("nothing has left this site yet")
+        click.echo("this ledger is empty" if lost else "nothing has left this site yet")
         return
     console.print(ledger_text.summary_table(summaries))
     lines = [remark for summary in summaries for remark in ledger_text.remarks(summary)]
-    lines += _budget(spending, policy) if spending.runs or policy.epsilon else ()
+    lines += _budget(spending, policy) if (spending.runs or policy.epsilon) and not lost else ()
     lines += [f"the budget holds per {recorded_unit(site)}"] if policy.epsilon else ()
     lines.append(Command("ledger", "RUN").quoted + " lists each update and answer of a run")
     print_lines(console, joined("\n", lines), wrap=True)

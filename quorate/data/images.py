@@ -21,11 +21,10 @@ from quorate.data.path_list import PathList
 from quorate.data.plain_headers import plain_header
 from quorate.data.selection import ACTIVE
 from quorate.pixels import image_files
-from quorate.schemas.collected_errors import ErrorCollector
+from quorate.schemas.collected_errors import ErrorCollector, is_skipping, raise_or_skip
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import alike, difference, normalise_name, reading
 from quorate.schemas.objective import Objective
-from quorate.schemas.skipped_errors import is_skipping, raise_or_skip
 
 Indices = npt.NDArray[np.int64]
 """Positions in an Images, int64."""

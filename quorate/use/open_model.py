@@ -142,7 +142,7 @@ def open_file(file: Path, wanted: Wanted, check: Check | None = None) -> Opened:
     on_use = tuple(_notes(model, source))
     if wanted.group == ALL and not facts.group:  # it only confirms the shared model
         wanted = replace(wanted, group=None)
-    missing = missing_choice(adapter, source, description)
+    missing: ConfigError | None = missing_choice(adapter, source, description)
     if not (missing or _is_adapted_to_owner(adapter, wanted)):
         missing = declined_models.refusal(wanted, file)
     return Opened(model, adapter, file, wanted, on_choice, on_use, description, on_state, missing)

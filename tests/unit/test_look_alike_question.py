@@ -4,6 +4,7 @@
 
 import shutil
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from unittest.mock import MagicMock
 
@@ -22,7 +23,9 @@ from quorate.workers.execution.site import Site, read_site
 from quorate.workers.governance.approvals import Approvals
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.site_file import SITE_FILE, read_site_file
-from quorate.workers.governance.unit_record import RECORD, TABLE
+from quorate.workers.governance.unit_record import RECORD, TABLE, recorded_unit
+from quorate.workers.privacy.group_table import with_fixed_groups
+from quorate.workers.privacy.usable_images import site_images
 from tests.support.invited_site import (  # noqa: F401
     Coordinator,
     contained,
@@ -192,6 +195,22 @@ def test_later_look_alikes_stop_nothing_and_reach_only_the_owner(
     assert list(groups_in_a_run()) == [""]
     quorate("join", "--look-alikes", "group")
     assert sorted(map(len, groups_in_a_run().values())) == [1] * 30 + [6, 6]
+
+
+def test_an_answer_does_not_hold_for_the_data_that_replace_its_own(worker: MagicMock):
+    quorate(*JOIN, "images", "--look-alikes", "distinct")
+    write_videos(Path("frames"))
+    quorate("init", "frames", "--site", "--force")
+    assert "--look-alikes" in said(quorate("join")) and worker.call_count == 1
+
+
+def test_patients_that_are_filled_in_after_the_first_start_become_the_shown_unit(worker: MagicMock):
+    quorate(*JOIN, "images")
+    site = read_site(Path("site.yaml"))
+    images = site_images(site, Path("cache"))
+    assert "no patients" in recorded_unit(site)
+    with_fixed_groups(replace(images, groups=("p",) * len(images)), site)
+    assert "no patients" not in recorded_unit(site)
 
 
 def test_other_data_are_looked_at_again(worker: MagicMock):

@@ -159,6 +159,8 @@ def test_an_older_backup_waits_until_its_owner_has_the_lost_releases_charged(coo
     said = " ".join(capsys.readouterr().err.split())
     assert f"1 of the {2 * UPDATES} releases" in said and "12.26" in said and "approve --changes north" in said
     assert spent("backup").releases == 1
+    shown = " ".join(command("ledger", "--data", "backup/site.yaml").output.split())
+    assert "12.26" in shown and "a new run may have" not in shown
     assert start(coordinator, "backup", while_waiting=lambda _: confirm("backup"))
     assert spent("backup").tally().cost == pytest.approx(2 * COST)
     assert spent("backup").releases == 2 * UPDATES

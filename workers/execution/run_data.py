@@ -11,7 +11,7 @@ from quorate.data.image_contents import ImageTracker, with_contents
 from quorate.data.image_list_cache import FileId, ImageListCache
 from quorate.data.images import Images
 from quorate.data.pictures import with_pictures
-from quorate.data.reading.group_ids import patients_apart
+from quorate.data.reading.group_rules import patients_apart
 from quorate.data.reading.unsure import foreign_paths
 from quorate.data.splitting._scoring_split import ScoringSplitter
 from quorate.data.splitting.central_images import with_central_keys

@@ -20,12 +20,14 @@ class UnitRecord(Frozen):
     """has_groups: some images have a patient or another group. alone: the images without one.
 
     is_adopted: the site has found these groups by likeness. data: a digest of the keys that gave them.
+    has_later_groups: the data had none then, but had some when a run last read them.
     """
 
     has_groups: bool
     alone: int
     is_adopted: bool = False
     data: str = ""
+    has_later_groups: bool = False
 
     @classmethod
     def read(cls, private: Path) -> Self | None:
@@ -40,6 +42,8 @@ class UnitRecord(Frozen):
 
     def in_words(self, unit: str) -> str:
         """Return what follows "privacy per", under this `unit` of a policy or a run."""
+        if self.has_later_groups:
+            return unit_word(unit)
         if unit in ("auto", "image") and not self.has_groups:
             return "image (no patients are named)"
         if unit not in ("auto", "group") or not self.has_groups:

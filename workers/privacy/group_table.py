@@ -7,6 +7,7 @@ with others. A file without a patient is used only if it has a row. The column `
 import csv
 import os
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Self
@@ -100,6 +101,9 @@ def with_fixed_groups(images: Images, site: SiteData) -> Images:
         record = UnitRecord.read(site.private) if Promise.of_policy(site.policy) else None
     except OSError, ValueError:
         raise DataError("the record of this site's groups cannot be read", hint="restart the site") from None
+    if record and not record.has_groups and record.has_later_groups != any(images.groups):
+        with suppress(OSError):  # it only words the unit
+            record.model_copy(update={"has_later_groups": any(images.groups)}).write(site.private)
     if not (record and record.has_groups):
         return images
     used = GroupTable.read(site.private).applied(images)

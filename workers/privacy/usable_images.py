@@ -16,13 +16,13 @@ from quorate.data.findings import examples
 from quorate.data.images import Images, Mask, why_unreadable
 from quorate.data.pictures import with_pictures
 from quorate.data.reading.data_params import recipe_of
-from quorate.data.reading.group_ids import patients_apart
+from quorate.data.reading.group_rules import patients_apart
 from quorate.data.reading.strays import stray_patterns
 from quorate.data.splitting.owners import Owner, held_out_domains, read_images, with_split_or_domains
+from quorate.schemas.collected_errors import raise_or_skip, skipping_errors
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data, Setting, SiteData
 from quorate.schemas.names import unknown_names
-from quorate.schemas.skipped_errors import raise_or_skip, skipping_errors
 
 AS_ONE_OWNER = "with noise this site takes part as one owner, so that each patient or image is protected once"
 

@@ -16,9 +16,9 @@ from quorate.data.reading.part_names import part_named
 from quorate.data.train_test_split import complete_split
 from quorate.infra.disk.file_status import exists, is_dir
 from quorate.schemas.base import Frozen
+from quorate.schemas.collected_errors import skippable
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import Objective
-from quorate.schemas.skipped_errors import skippable
 from quorate.schemas.validation_errors import suggestion
 
 

@@ -15,11 +15,11 @@ from quorate.data.images import NO_CLASS, Images
 from quorate.data.new_names import new_name
 from quorate.data.reading.image_texts import with_classes
 from quorate.data.reading.review_tables import Labels, Row, file_keys, read_review, separator_for
+from quorate.schemas.collected_errors import raise_or_skip
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 from quorate.schemas.names import matching_name
 from quorate.schemas.objective import IN_WORDS
-from quorate.schemas.skipped_errors import raise_or_skip
 
 _FINDINGS = {
     "corrected": ("corrected labels", ""),

@@ -20,8 +20,8 @@ from quorate.data.reading.tables import ANNOTATOR, TableFile, TableRow, plain
 from quorate.data.reading.unsure import Params, Unsure
 from quorate.data.selection import SELECTION_COLUMN
 from quorate.infra.terminal.formatting import counted
+from quorate.schemas.collected_errors import is_skipping, raise_or_skip
 from quorate.schemas.names import reading
-from quorate.schemas.skipped_errors import is_skipping, raise_or_skip
 
 LIKE_NO_LABEL = re.compile(
     rf"{UNLABELLED.pattern}|[\W_]*(un|not?[ _-]?)(known|sure|clear|set|assigned|categori[sz]ed|class|available)[\W_]*"

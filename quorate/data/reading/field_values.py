@@ -41,8 +41,8 @@ from quorate.data.reading.tables import (
     plain,
     table_files,
 )
+from quorate.schemas.collected_errors import raise_or_skip
 from quorate.schemas.errors import DataError
-from quorate.schemas.skipped_errors import raise_or_skip
 
 T = TypeVar("T")
 

@@ -14,8 +14,8 @@ from quorate.data.reading.path_patterns import Exclusions
 from quorate.pixels import folder_walk
 from quorate.pixels.decoding import counts_as_image
 from quorate.pixels.folder_walk import MAX_DEPTH, SIDE_FILES, FolderError
+from quorate.schemas.collected_errors import raise_or_skip
 from quorate.schemas.errors import DataError
-from quorate.schemas.skipped_errors import raise_or_skip
 
 MOST_SUFFIXES = 4
 """Kinds of files that a note names."""

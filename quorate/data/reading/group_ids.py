@@ -3,8 +3,6 @@
 import re
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterator, Sequence
-from contextlib import AbstractContextManager
-from contextvars import ContextVar
 from functools import reduce
 
 from quorate.data.disjoint_sets import connected
@@ -12,10 +10,9 @@ from quorate.data.findings import Finding, examples
 from quorate.data.reading.cells import id_key, loose_id
 from quorate.data.reading.field_values import FieldValues
 from quorate.data.reading.fields import Source, columns_in, parts_of_field
-from quorate.data.reading.group_rules import joined
+from quorate.data.reading.group_rules import are_patients_apart, joined
 from quorate.data.reading.name_words import words
 from quorate.data.reading.path_fields import Place
-from quorate.schemas.base import set_to
 from quorate.schemas.names import reading
 
 LARGE_SHARE, TIMES_MEDIAN = 0.1, 3
@@ -24,17 +21,10 @@ LARGE_SHARE, TIMES_MEDIAN = 0.1, 3
 STAND_IN = re.compile(r"\D+|[01]|9+")
 """Such ids after `id_key`: a word, 0, -1 or 999."""
 
-_APART = ContextVar("patients apart", default=False)
-
-
-def patients_apart(is_wanted: bool = True) -> AbstractContextManager[None]:
-    """In this block, an image whose rows name several patients is left out, and does not join them."""
-    return set_to(_APART, is_wanted)
-
 
 def of_several_patients(fields: Sequence[Source], values: FieldValues) -> set[str]:
     """The images that `patients_apart` leaves out."""
-    columns = columns_in(*fields) if _APART.get() else ()
+    columns = columns_in(*fields) if are_patients_apart() else ()
     rows = (row for column in columns for row in zip(values.index.images, values.all_of(column), strict=True))
     return {path for path, cells in rows if len(_keys(cells)) > 1}
 
@@ -55,7 +45,7 @@ def _ids(field: Source, values: FieldValues, *, is_alone: bool) -> list[str]:
         is_folder = field.level and not field.below and is_alone
         return list(map(reading if is_folder else words, values.of(field)))
     keys = list(map(_keys, values.all_of(field)))
-    return [min(own, default="") for own in keys] if _APART.get() else connected(keys)
+    return [min(own, default="") for own in keys] if are_patients_apart() else connected(keys)
 
 
 def _keys(cells: Sequence[str]) -> set[str]:

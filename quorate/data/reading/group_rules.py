@@ -4,7 +4,10 @@ A rule is a pattern for the end of a path, or `neighbours` in number or time.
 """
 
 import re
+from collections import Counter
 from collections.abc import Sequence
+from contextlib import AbstractContextManager
+from contextvars import ContextVar
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Protocol
@@ -12,16 +15,29 @@ from typing import Any, Protocol
 from quorate.data.disjoint_sets import connected
 from quorate.data.findings import Finding
 from quorate.data.images import Images
+from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.fields import Column
 from quorate.data.reading.name_parts import check_placed_first, split_token
 from quorate.data.reading.name_words import stem, words
 from quorate.data.reading.neighbours import NeighbourRule, neighbour_keys
 from quorate.data.reading.path_patterns import MOST_PER_NAME
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import Frozen, set_to
 from quorate.schemas.validation_errors import shorten
 
 TOKENS = {"{group}": "(.+?)", "*": ".*", "{number}": r"(?<!\d)\d+", "{letter}": r"(?<=\d)[a-z]"}
 TOKEN = re.compile(r"(\*|\{[^{}/]*\})")
+
+_APART = ContextVar("patients apart", default=False)
+
+
+def patients_apart(is_wanted: bool = True) -> AbstractContextManager[None]:
+    """In this block no single image joins two groups, as privacy demands. One whose rows name several is left out."""
+    return set_to(_APART, is_wanted)
+
+
+def are_patients_apart() -> bool:
+    """Whether the caller is in such a block."""
+    return _APART.get()
 
 
 class NamePattern:
@@ -116,7 +132,21 @@ def joined(groups: Sequence[str], keys: Sequence[str]) -> tuple[str, ...]:
     """The groups after images with the same key were joined too. An empty text means no group."""
     if not groups:
         return tuple(keys)
+    if are_patients_apart():
+        return by_majority(groups, [key and f"~{key}" for key in keys])
     return tuple(connected((group, key and f"~{key}") for group, key in zip(groups, keys, strict=True)))
+
+
+def by_majority(groups: Sequence[str], keys: Sequence[str]) -> tuple[str, ...]:
+    """The groups, each under the key that most of its own images have, if there is one. Others keep their names.
+
+    So the studies of a patient become one group, but a misfiled or shared file moves no group.
+    """
+    names = {}
+    for group, own in lists_by_key(zip(groups, keys, strict=True)).items():
+        counts = Counter(filter(None, own))
+        names[group] = next((key for key, count in counts.items() if 2 * count > counts.total()), group)
+    return tuple(names[group] if group else key for group, key in zip(groups, keys, strict=True))
 
 
 def _taken(pattern: re.Pattern[str], name: str, otherwise: str) -> tuple[str, bool]:

@@ -35,8 +35,8 @@ from quorate.data.reading.tables import (
     raise_row_errors,
 )
 from quorate.data.reading.unsure import FOREIGN_PATHS, Unsure
+from quorate.schemas.collected_errors import is_skipping, raise_or_skip
 from quorate.schemas.errors import DataError
-from quorate.schemas.skipped_errors import is_skipping, raise_or_skip
 
 Kind = Literal["side", "list", "main"]
 """What a table is for.
@@ -101,6 +101,7 @@ class JoinedTable:
         keyed = [(file, self._rows_by_key(file)) for file in files]
         searched = [(file, rows) for file, rows in keyed if self._searches(file)]
         has_exact = any(self._candidates(key, file.fields) for file, rows in searched for key in rows)
+        has_exact = has_exact and not is_skipping()  # one converted file would lose all the others
         any_extension = self.join.any_extension or not (has_exact or self._kind == "side")
         for file, rows in keyed:
             found = self._by_name(file, rows, any_extension) if self._searches(file) else self._by_path(file, rows)

@@ -24,9 +24,9 @@ from quorate.data.reading.tables import TableFile, TableRow, plain
 from quorate.infra.disk.file_locks import has_owner
 from quorate.infra.formats.safe_csv import without_marks
 from quorate.schemas.advice import Command, advise
+from quorate.schemas.collected_errors import raise_or_skip, skippable
 from quorate.schemas.errors import DataError, QuorateError
 from quorate.schemas.names import normalise_name
-from quorate.schemas.skipped_errors import raise_or_skip, skippable
 
 MIXED_UP = "has the sha256 of another row, as if only some columns were sorted"
 UNDO_THE_SORT = "undo that, and sort whole rows; in a row that you have copied, empty sha256"

@@ -39,8 +39,8 @@ from quorate.data.selection import SELECTION_COLUMN
 from quorate.data.train_test_split import PARTS, complete_split
 from quorate.infra.formats.json_tables import ALL_CHOICES
 from quorate.schemas.advice import Flag, Wording
+from quorate.schemas.collected_errors import is_skipping, skippable
 from quorate.schemas.names import reading
-from quorate.schemas.skipped_errors import is_skipping, skippable
 
 
 @without_garbage_collection()

@@ -11,6 +11,7 @@ from quorate.data.images import Images
 from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.cells import id_key
 from quorate.data.reading.dicom_files import NEVER_DICOM, tags_of
+from quorate.data.reading.group_rules import are_patients_apart, by_majority
 from quorate.pixels.dicom import _Tags
 from quorate.schemas.names import reading
 
@@ -43,7 +44,10 @@ def with_patients(images: Images) -> Images:
         images = images.with_findings(Finding("no patient ids", warning))
     if not any(patients) and not any(studies):
         return images
-    groups = tuple(connected(zip(patients, images.groups or patients, studies, strict=True)))
+    if images.groups and are_patients_apart():
+        groups = by_majority(images.groups, connected(zip(patients, studies, strict=True)))
+    else:
+        groups = tuple(connected(zip(patients, images.groups or patients, studies, strict=True)))
     return replace(images, groups=groups).with_findings(*(note("DICOM", text) for text in _notes(patients, studies)))
 
 

@@ -29,10 +29,10 @@ from quorate.data.reading.row_images import Match, Matching
 from quorate.data.reading.tables import Join
 from quorate.data.reading.unknown_labels import Meanings
 from quorate.data.train_test_split import PARTS
+from quorate.schemas.collected_errors import raise_or_skip
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import matching_name
 from quorate.schemas.objective import Objective
-from quorate.schemas.skipped_errors import raise_or_skip
 from quorate.schemas.validation_errors import suggestion
 
 Role = Literal["class", "labels", "caption", "owner", "domain", "group", "split", "train", "val", "test", "skip"]

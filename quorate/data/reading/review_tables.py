@@ -21,9 +21,9 @@ from quorate.infra.formats.tables import LARGEST, open_table
 from quorate.pixels import folder_walk
 from quorate.pixels.decoding import counts_as_image
 from quorate.schemas.base import Frozen
+from quorate.schemas.collected_errors import skippable
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
-from quorate.schemas.skipped_errors import skippable
 
 SEPARATORS = "|;,~^"
 """Between several labels: the first that no label contains."""

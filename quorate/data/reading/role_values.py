@@ -15,9 +15,9 @@ from quorate.data.reading.part_names import parts_of
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.sheet_findings import lost_merges
 from quorate.data.reading.tables import ANNOTATOR, RowErrors, TableFile, TableRow, plain
+from quorate.schemas.collected_errors import raise_or_skip
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
-from quorate.schemas.skipped_errors import raise_or_skip
 
 Values = Sequence[str] | None
 """What a field says about one image; None if it says nothing."""

@@ -31,9 +31,10 @@ from quorate.data.reading.tables import (
     raise_row_errors,
 )
 from quorate.data.train_test_split import PARTS
+from quorate.infra.formats.tables import GARBLED
+from quorate.schemas.collected_errors import is_skipping, raise_or_skip, skippable
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import matching_name, reading
-from quorate.schemas.skipped_errors import is_skipping, raise_or_skip, skippable
 
 COVERED = 0.9
 """A role that a smaller share of the labelled images has may not be meant."""
@@ -301,7 +302,8 @@ class ImageRows:
     def _leave_out_damaged(self) -> None:
         """Where errors are skipped, leave out the images that have a wrong row, or whose patient's row is lost.
 
-        Without its patient, an image would be a unit of privacy beside that patient's other images.
+        Without its patient, an image would be a unit of privacy beside that patient's other images. An empty cell is
+        not lost, but says that the image has no patient.
         """
         if not is_skipping():
             return
@@ -312,18 +314,19 @@ class ImageRows:
 
         def is_damaged(image: ImageRow) -> bool:
             rows = (row for table in tables for row in table.rows.get(image.path, ()))
-            lacks_patient = not image.group and any(self._has_lost_cell(image.path, column) for column in columns)
-            return lacks_patient or any((row.table, row.number) in wrong for row in rows)
+            cells = [self._cells(image.path, column) for column in columns]
+            is_lost = not image.group and any(not own or (MISSING - NO_LABEL).intersection(own) for own in cells)
+            is_garbled = any(GARBLED in cell for own in cells for cell in own)
+            return is_lost or is_garbled or any((row.table, row.number) in wrong for row in rows)
 
         self._leave_out(list(filter(is_damaged, self.used.values())), "a damaged or missing row")
         self._require_images("no image has a row that can be used")
 
-    def _has_lost_cell(self, path: str, column: Column) -> bool:
-        """Whether an image has no row with that cell, or an error in it. An empty cell says that it has none."""
+    def _cells(self, path: str, column: Column) -> list[str]:
+        """The cells of an image in a column. A row that is too short has none."""
         name = plain(column.title)
         rows = self.fields.table(column.table).rows.get(path, ())
-        cells = [row.cell(name) for row in rows if row.table.columns.get(name, 0) < len(row.cells)]
-        return not cells or any(cell in MISSING - NO_LABEL for cell in cells)
+        return [row.cell(name) for row in rows if row.table.columns.get(name, 0) < len(row.cells)]
 
     def _fields_of(self, role: str) -> Sequence[Source]:
         return self.recipe.roles.get(role) or [Placeholder(role)]
@@ -336,6 +339,10 @@ class ImageRows:
             values = [other if own is None else own for own, other in zip(values, others, strict=True)]
         names = set(chain(*filter(None, values)))
         numbers = whole_numbers(names) if self.main or not isinstance(fields[0], Placeholder) else {}
+        if numbers and is_skipping():  # one row must not rename a class, so the commoner spelling wins
+            counts = Counter(chain(*filter(None, values)))
+            pairs = (sorted(pair, key=counts.__getitem__) for pair in numbers.items())
+            numbers = {rarer: commoner for rarer, commoner in pairs}
         if fallbacks:  # the folder `007` is the 7 of a table
             short = {name: name.lstrip("0") or "0" for name in names if name.isdecimal()}
             numbers |= {name: number for name, number in short.items() if number in names}

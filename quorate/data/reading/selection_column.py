@@ -16,6 +16,7 @@ from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.tables import TableFile, TableRow, plain
 from quorate.data.selection import ACTIVE, GROUP_COLUMN, RANDOM, SELECTION_COLUMN, TEST, WORDS, labels_tested
 from quorate.infra.terminal.formatting import counted
+from quorate.schemas.collected_errors import is_skipping
 
 MOST_SLIPS = 0.1
 """The share of other words up to which a column with both known ones still counts."""
@@ -30,6 +31,8 @@ def says_how_chosen(cells: Iterable[str]) -> bool:
     """Whether these are the cells of the column that `quorate label` writes."""
     counts = Counter(filter(None, map(_word, cells)))
     slips = counts.total() - sum(counts[word] for word in WORDS)
+    if is_skipping():  # no single cell may take the patients of all rows away
+        return counts.total() > 2 * slips
     if slips:
         return bool(counts[RANDOM] and counts[ACTIVE]) and slips <= max(1, MOST_SLIPS * counts.total())
     return bool(counts)

@@ -33,9 +33,8 @@ from quorate.infra.formats.tables import (
 )
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.base import Frozen
-from quorate.schemas.collected_errors import ErrorCollector
+from quorate.schemas.collected_errors import ErrorCollector, raise_or_skip
 from quorate.schemas.errors import DataError
-from quorate.schemas.skipped_errors import raise_or_skip
 from quorate.schemas.validation_errors import shorten, suggestion
 
 GROUP_NAME = re.compile(
