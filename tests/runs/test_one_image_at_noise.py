@@ -316,7 +316,9 @@ def test_patients_of_another_study_stop_a_run_at_a_site_that_has_joined(tmp_path
     table = tmp_path / "own/table.csv"
     table.write_text(re.sub(r"(?m)^\w+/", "other_study/", table.read_text()))
     site = Hospital(tmp_path, data, policy={"protection": level}, privacy=PRIVACY | {"unit": "auto"})
-    assert site.bench.fail(site.office.task("describe", "d")).unreadable
+    with capture_logs() as logs:
+        assert site.bench.fail(site.office.task("describe", "d")).code == "client"
+    assert "no image has the path 'other_study/" in str(logs)
 
 
 def test_a_worker_starts_beside_a_stray_file_only_with_noise(tmp_path):

@@ -308,7 +308,7 @@ class ImageRows:
         if not is_skipping():
             return
         tables = self.fields.tables.values()
-        errors = chain(self._values.errors, *(table.errors for table in tables))
+        errors = list(chain(self._values.errors, *(table.errors for table in tables)))
         wrong = {(row.table, row.number) for row, _ in errors}
         columns = columns_in(*self.recipe.roles.get("group", ()), *self.recipe.old_groups)
 
@@ -320,7 +320,8 @@ class ImageRows:
             return is_lost or is_garbled or any((row.table, row.number) in wrong for row in rows)
 
         self._leave_out(list(filter(is_damaged, self.used.values())), "a damaged or missing row")
-        self._require_images("no image has a row that can be used")
+        example = "".join(f"; {row.at}{error.message}" for row, error in errors[:1])
+        self._require_images(f"no image has a row that can be used{example}")
 
     def _cells(self, path: str, column: Column) -> list[str]:
         """The cells of an image in a column. A row that is too short has none."""
