@@ -502,7 +502,7 @@ POOL_ONLY = {
     "ClientResult": "pooled_recalls exchanges",
     "Contradiction": "classes fewer more zero_shot_agrees_with",
     "Description": "split client_classes",
-    "SplitRecord": "keys is_complete keeps_groups had_folds folds labels seen copies",
+    "SplitRecord": "keys is_complete keeps_groups had_folds folds labels seen copies central_test pictures",
     "SplitChanges": "copied grouped shared",
 }
 """Fields that only a simulation fills."""

@@ -67,6 +67,11 @@ def _classes(scores: NoisyScores) -> Iterator[str]:
         yield f"the model has largely or wholly lost {counted(len(lost), 'class')}: {named}; {cure}"
     if unclear := [name for name in scores.unproven if name not in lost]:
         yield f"the model may have lost {listed(unclear, MOST_NAMED)}: there are too few test images to tell"
+    if scores.is_balanced and (unseen := [name for name, own in scores.recall.items() if not own.is_telling]):
+        yield (
+            f"the balanced accuracy is partly chance, because the noise hides the test images of "
+            f"{listed(unseen, MOST_NAMED)} (if no site has any, remove the name from the classes)"
+        )
     if scores.without_classes:
         yield f"no class was checked at {listed(scores.without_classes, MOST_NAMED)}, whose policy forbids that"
 

@@ -39,7 +39,7 @@ def decline_at(evaluations: Evaluations, version: int) -> Decline | None:
 
 def decline_in(counts: Mapping[str, NoisyCounts], classes: Sequence[str], risk: float = RISK) -> Decline | None:
     """Return the decline against zero-shot that the counts of these sites show together."""
-    scores = NoisyScores.of(counts, classes)
+    scores = _of_telling_classes(counts, classes)
     if scores.zero_shot is None or not scores.accuracy.is_telling:
         return None
     margin = scores.margin / Z * NormalDist().inv_cdf(1 - risk)
@@ -47,6 +47,16 @@ def decline_in(counts: Mapping[str, NoisyCounts], classes: Sequence[str], risk: 
     words = f"{100 * (after - before):+.0f} ± {100 * scores.margin:.0f} points against zero-shot"
     found = Decline(before=before, after=after, margin=margin, words=words)
     return found if found.is_clear else None
+
+
+def _of_telling_classes(counts: Mapping[str, NoisyCounts], classes: Sequence[str]) -> NoisyScores:
+    """In a balanced accuracy, a class whose count is lost in the noise would hide any loss of the others."""
+    scores = NoisyScores.of(counts, classes)
+    telling = [k for k, recall in enumerate(scores.recall.values()) if recall.is_telling]
+    if not scores.is_balanced or not 2 <= len(telling) < len(classes):
+        return scores
+    kept = {name: site.of_classes(telling) for name, site in counts.items() if name not in scores.without_classes}
+    return NoisyScores.of(kept, [classes[k] for k in telling])
 
 
 def _starts(evaluations: Evaluations, version: int) -> Iterator[tuple[float | None, Headline]]:

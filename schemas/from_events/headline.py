@@ -68,6 +68,8 @@ def _balanced(plain: Headline, evaluations: Evaluations, version: int) -> Headli
     """The test images are worth less, because those of the smallest class weigh most."""
     tally = tally_at(evaluations, version)
     sizes = [own.images for own in tally.classes if own.images]
+    if not sizes:  # early scores come without their classes
+        return plain
     return Headline(
         score=tally.balanced_accuracy,
         images=plain.images,

@@ -51,6 +51,13 @@ class NoisyCounts(Frozen):
             raise ValueError(f"each class needs {width} counts")
         return self
 
+    def of_classes(self, places: Sequence[int]) -> "NoisyCounts":
+        """Return the balanced counts of only these classes."""
+        classes = tuple(self.classes[place] for place in places)
+        outcomes = tuple(map(fsum, zip(*classes, strict=True)))
+        noise = self.noise * sqrt(len(classes) / len(self.classes))
+        return self.model_copy(update={"outcomes": outcomes, "classes": classes, "noise": noise})
+
     def of_class(self, place: int) -> "NoisyCounts":
         """Return the counts of one class."""
         sums = len(self.classes) if self.is_balanced else 1

@@ -154,10 +154,11 @@ def test_a_patient_with_a_training_image_is_not_counted_and_any_other_once(tmp_p
     assert (sum(sent.outcomes), sum(map(sum, sent.classes))) == pytest.approx((3, 3), abs=0.2)
 
 
-def test_no_counts_leave_once_the_training_images_have_changed(tmp_path):
+def test_no_counts_of_other_images_leave_once_the_training_has_begun(tmp_path):
     images = paint(tmp_path / "own")
     Hospital(tmp_path, folder(images / "flat"), evaluate=SCORED).train()
-    assert counts(Hospital(tmp_path, folder(images / "noisy"), "w2", evaluate=SCORED)) is None
+    changed = Hospital(tmp_path, folder(images / "noisy"), "w2", evaluate=SCORED)
+    assert changed.bench.fail(changed.office.task("evaluate", "e", ["north"], model=changed.model, base=3)).unreadable
 
 
 def test_no_other_images_are_trained_on_once_counts_have_left(tmp_path):
@@ -165,4 +166,4 @@ def test_no_other_images_are_trained_on_once_counts_have_left(tmp_path):
     site = Hospital(tmp_path, folder(images / "flat"), evaluate=SCORED)
     assert site.train() and counts(site)
     changed = Hospital(tmp_path, folder(images / "noisy"), "w2", evaluate=SCORED)
-    assert "changed since it sent the scores" in changed.bench.fail(changed.task(1)).message
+    assert changed.bench.fail(changed.task(1)).unreadable

@@ -100,7 +100,9 @@ def test_a_patient_counts_once_however_many_images_there_are(tmp_path: Path) -> 
     def units(unit: str) -> int:
         (tmp_path / unit / "private").mkdir(parents=True)
         (tmp_path / unit / "private" / ".secret").write_bytes(b"one split" * 3)
-        site = Hospital(tmp_path / unit, data, privacy={"epsilon": 10_000, "unit": unit, "participations": 1})
+        method = {"name": "clipped_logistic", "params": {"class_weight": "none"}}  # counting classes takes some weight
+        privacy = {"epsilon": 10_000, "unit": unit, "participations": 1}
+        site = Hospital(tmp_path / unit, data, method=method, privacy=privacy)
         return round(float(site.train()[OFFSETS][0, -1]) / ONE)
 
     assert 0 < 9 * units("group") == units("image") < 90

@@ -1,6 +1,10 @@
 """What `init --epsilon` writes, when a private run charges its sites, and what it tells the coordinator."""
 
+from io import BytesIO
+
+import numpy as np
 import pytest
+from PIL import Image
 
 import quorate
 from quorate.api import site_checks
@@ -140,11 +144,13 @@ def test_a_run_that_ends_early_costs_less_and_still_gets_its_scores(tmp_path, im
     ids=["counted", "unchecked"],
 )
 def test_a_simulation_warns_of_a_lost_class(tmp_path, evaluate, said):
-    """Two classes have the same pixels, so the model cannot find both. Each has enough test images for a warning."""
+    """Two classes have nearly the same pixels, so the model cannot find both. Each has enough test images."""
     own = paint(tmp_path / "own", domains=("flat",), per_class=60) / "flat"
-    picture = min((own / "blue").iterdir()).read_bytes()
+    picture = Image.open(BytesIO(min((own / "blue").iterdir()).read_bytes()))
     for number, file in enumerate(sorted([*own.glob("blue/*"), *own.glob("green/*")])):
-        file.write_bytes(picture + bytes(number))
+        pixels = np.array(picture)
+        pixels.flat[number] ^= 1
+        Image.fromarray(pixels).save(file)
     made = private(
         sites=None, data={"params": {"root": str(own)}}, evaluate={"alone": False} | evaluate, rounds={"versions": 3}
     )

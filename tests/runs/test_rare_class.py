@@ -44,6 +44,12 @@ def test_a_simulation_leads_with_the_balanced_accuracy_and_is_compared_by_the_pl
     assert compared.headline.score == report.overall.accuracy and not compared.headline.is_balanced
 
 
+def test_all_evaluations_arrive_if_the_owners_also_fit_their_own_models(images, tmp_path):
+    data = {"params": {"root": str(images)}, "partition": "by_domain"}
+    report = run(private(data=data, evaluate={}), tmp_path).report
+    assert report.headline.is_balanced and report.benefit
+
+
 def test_a_written_class_weight_counts(images, tmp_path):
     headline = simulated(images, tmp_path, class_weight="none").report.headline
     assert headline.score and not headline.is_balanced

@@ -44,6 +44,15 @@ def counts(lost, gained, classes=(), noise=1.0):
     return {"outcomes": (20, lost, gained, 100), "classes": classes, "noise": noise}
 
 
+def test_a_class_without_test_images_hides_no_loss_of_the_others():
+    def balanced(lost):
+        classes = ((30, lost, 0, 270 - lost), (30, lost, 0, 270 - lost), (0.5, -1, 1, 0))
+        return {"ann": NoisyCounts(outcomes=np.sum(classes, axis=0), classes=classes, noise=3, is_balanced=True)}
+
+    found = decline_in(balanced(150), CLASSES)
+    assert (found.before, found.after) == pytest.approx((0.9, 0.4)) and not decline_in(balanced(0), CLASSES)
+
+
 def test_the_same_loss_is_clear_only_with_enough_independent_images():
     found = decline({"ann": exact(0.6, 0.8)})
     assert (found.before, found.after) == (0.8, 0.6)
