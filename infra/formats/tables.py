@@ -179,7 +179,7 @@ def open_table(
     choices = [_best_header(replace(text, separator=s), fit) for s in separators]
     if not is_skipping():
         return max(choices, key=lambda pair: pair[0])[1]
-    return max(choices, key=lambda pair: (pair[0], _fitting_rows(*pair, fit)))[1].without_broken_lines()
+    return max(choices, key=lambda pair: (pair[0], _fitting_rows(pair[0], pair[1], fit)))[1].without_broken_lines()
 
 
 def _fitting_rows(score: int, table: Table, fit: Fit) -> int:
