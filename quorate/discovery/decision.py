@@ -15,6 +15,7 @@ from quorate.data.reading.path_patterns import literal
 from quorate.discovery.check.doubts import STRAY, other_spellings
 from quorate.discovery.check.role_advice import unread_labels
 from quorate.discovery.check.trial import Trial, try_reading
+from quorate.discovery.check.unused_tables import check_unused_logs
 from quorate.discovery.options import Answer, Option, Question, either
 from quorate.discovery.propose.class_answers import class_answers
 from quorate.discovery.propose.columns import divide_alike
@@ -74,6 +75,7 @@ def _decide(files: Files, cache: Path, *, is_site: bool) -> Decision:
 
 def _tried(files: Files, cache: Path, *, is_site: bool) -> Decision:
     reading = best_reading(files, cache)
+    check_unused_logs(reading.recipe, files)
     try:
         return Decision(try_reading(reading, files, cache, is_site=is_site), files)
     except DataError as error:

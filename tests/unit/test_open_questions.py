@@ -11,6 +11,7 @@ from quorate.cli.init import init
 from quorate.data.reading.unsure import Unsure, foreign_paths
 from quorate.discovery.options import Option, Question
 from quorate.schemas.errors import DataError
+from tests.support import labelling
 from tests.support.layouts import answered, found_unasked, photos, run_init, table, texts
 from tests.support.reading import read_data, read_table
 from tests.support.site_federation import command
@@ -324,3 +325,19 @@ def test_a_table_that_only_describes_the_patients_or_the_classes_is_not_asked_ab
     rows = (row.format(part=part, patient=patient, i=i // 2, mark="ab"[i // 2 % 2]) for i, (part, patient, _) in cells)
     table("data/about.csv", header, *dict.fromkeys(own.replace("HANDs", "WRISTs") for own in rows))
     assert found_unasked("data").images.classes == ("ELBOW", "HAND", "WRIST")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("lines", [0, 1])
+def test_folders_do_not_replace_a_table_that_has_lost_the_answers_of_its_log(lines):
+    folder = labelling.draw(Path("data"), *labelling.names(12, "mon/{kind}{number}.png"))
+    labelling.draw(folder, *labelling.names(12, "tue/{kind}{number}.png", start=12))
+    with labelling.opened(folder) as session:
+        labelling.answer(session, 12)
+    file = folder / "labels.csv"
+    labelling.save(file, "".join(file.read_text().splitlines(keepends=True)[:lines]))
+    with pytest.raises(DataError, match=r"labels\.csv lacks rows that its log has.*quorate label"):
+        found_unasked("data")
+    with labelling.opened(folder):
+        pass
+    assert found_unasked("data").images.classes == labelling.CLASSES

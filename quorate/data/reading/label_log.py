@@ -136,6 +136,22 @@ def check_logs(rows: ImageRows) -> None:
             rows.drop(table, wrong)
 
 
+def check_unused(file: Path) -> None:
+    """Raise DataError if a table that gives no labels has lost most of the answers in its log."""
+    table = file.resolve()
+    try:
+        log = _Log(table.with_name(f".{table.name}.log").read_bytes())
+        text = table.read_bytes().replace(b"\0", b"").decode(errors="replace")  # also UTF-16
+    except OSError:
+        return
+    answered = log.answered(log.revision).values()
+    paths = TablePaths(table.parent)
+    absent = (path for path, sha256 in answered if path not in text and not (sha256 and sha256 in text))
+    missing = [path for path in absent if os.path.lexists(paths.find(path))]
+    if 2 * len(missing) > len(answered):
+        raise DataError(f"{file} lacks rows that its log has: {examples(missing)}", hint=_PUT_BACK)
+
+
 def _check(file: TableFile, path_column: str, label_column: str, wrong: list[TableRow]) -> list[Finding]:
     """wrong: gets the rows that are mixed up or cut off, if their errors are skipped."""
     table = file.text.file.resolve()

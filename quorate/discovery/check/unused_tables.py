@@ -10,6 +10,7 @@ from quorate.data.findings import Finding
 from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.fields import MAIN
 from quorate.data.reading.file_tree import FileTree, folder_entries
+from quorate.data.reading.label_log import check_unused
 from quorate.data.reading.layouts import matching_files
 from quorate.data.reading.old_keys import TableRule
 from quorate.data.reading.recipe import Recipe
@@ -38,6 +39,16 @@ def table_findings(recipe: Recipe, files: Files) -> Iterator[Finding]:
     long = (sheet.file for family in files.families for sheet in family.sheets if len(sheet.rows) > 5)
     yield from _unused({*_tables_in(files.tree), *files.side_tables, *joined, *long}, used)
     yield from unused_lists(files.tree, used)
+
+
+def check_unused_logs(recipe: Recipe, files: Files) -> None:
+    """Raise DataError if a table of `quorate label` is not read because it was cut off."""
+    if files.is_huggingface or files.is_table or files.choices.names_classes:
+        return
+    used = set(map(os.path.realpath, _used_tables(recipe)))
+    for file in dict.fromkeys([*_tables_in(files.tree), *files.side_tables]):
+        if os.path.realpath(file) not in used:
+            check_unused(file)
 
 
 def unused_tables_nearby(recipe: Recipe) -> Iterator[Finding]:
