@@ -341,3 +341,26 @@ def test_folders_do_not_replace_a_table_that_has_lost_the_answers_of_its_log(lin
     with labelling.opened(folder):
         pass
     assert found_unasked("data").images.classes == labelling.CLASSES
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("header", "row", "classes"),
+    [
+        ("image,fracture", "x{i}.png,{mark}", ("0", "1")),
+        ("filename,abnormal", "{part}/patient{i}/study1/x{i}.png,{mark}", ("0", "1")),
+        ("filename,pathology,age", "x{i}.png,{pet},{age}", PETS),
+        ("study,abnormal,age", "{part}/patient{i}/study1/,{mark},{age}", ("0", "1")),
+        ("image,sex", "x{i}.png,{mark}", None),
+        ("image,region", "x{i}.png,{part}", None),
+    ],
+)
+def test_an_unread_column_with_few_values_is_asked_about_unless_it_is_no_label(header, row, classes):
+    cells = [
+        {"i": i, "part": ("elbow", "wrist")[i % 2], "mark": i // 2 % 2, "pet": PETS[i // 2 % 2], "age": 20 + i}
+        for i in NUMBERS
+    ]
+    photos("data/{path}.png", path=["{part}/patient{i}/study1/x{i}".format(**own) for own in cells])
+    table("data/about.csv", header, *(row.format(**own) for own in cells))
+    result = answered("data") if classes else found_unasked("data")
+    assert result.images.classes == (classes or ("elbow", "wrist"))

@@ -13,7 +13,7 @@ from quorate.data.reading.tables import is_group_name, plain
 from quorate.discovery.check.trial import Trial
 from quorate.discovery.options import Option, either
 from quorate.discovery.propose.class_answers import class_answers
-from quorate.discovery.propose.columns import NO_LABEL_NAMES, ROLE_NAMES, divide_alike
+from quorate.discovery.propose.columns import NO_LABEL_NAMES, PERSON, ROLE_NAMES, divide_alike
 from quorate.discovery.propose.fields import (
     DIGIT,
     MOST_CLASSES,
@@ -37,6 +37,9 @@ LIKE_TEST = re.compile(r"(validat(e|ing)|evaluat(e|ing)|h[eo]ld[ _-]?out|unseen)
 
 FEW_VALUES = 8
 """A column with more values and no title for labels probably has ages, dates or ids."""
+
+FEWEST_OF_CLASS = 5
+"""With fewer images for each of its values, such a column probably has numbers or names."""
 
 MANY = 0.2
 """A table that names this share of the number of images may be the real data, beside copies and crops."""
@@ -104,7 +107,7 @@ def _unused_columns(files: Files) -> list[ColumnField]:
 def unread_labels(trial: Trial, files: Files) -> list[ColumnField]:
     """Return the columns that may have the classes, if these were preselected from the paths.
 
-    Many tables only describe the images. A column counts if its title names labels, or if it is all that a table says.
+    Many tables only describe the images. A column counts if its title names labels, or if it has few values.
     """
     if not (trial.reading.is_folder and trial.images.classes):
         return []
@@ -116,10 +119,21 @@ def unread_labels(trial: Trial, files: Files) -> list[ColumnField]:
 
 
 def _is_list_of_labels(column: ColumnField, files: Files) -> bool:
-    """Whether a table says only one thing: about whole patients or studies, or without a title that explains it."""
+    """Whether a column sorts images or studies into a few kinds, or is all that a table says about patients."""
     said = [own for own in files.columns if own.source.table == column.source.table and not _has_other_role(own)]
     is_vague = column.join.matches or not column.join.header
-    return bool(is_vague) and len(column.counts) <= FEW_VALUES and [own.source for own in said] == [column.source]
+    if is_vague and len(column.counts) <= FEW_VALUES and [own.source for own in said] == [column.source]:
+        return True
+    is_of_people = column.join.matches and any(PERSON.search(plain(key).replace("path", "")) for key in column.join.key)
+    return not is_of_people and column.source in [own.source for own in said if _could_be_classes(own, files)]
+
+
+def _could_be_classes(column: ColumnField, files: Files) -> bool:
+    """Whether a column sorts most images into a few kinds. A table for each folder may only describe that one."""
+    known = column.counts.total()
+    if 2 * known <= len(files.tree.images) or "{owner}" in column.table.name:
+        return False
+    return len(column.counts) <= min(FEW_VALUES, known / FEWEST_OF_CLASS)
 
 
 def _has_other_role(column: ColumnField) -> bool:
