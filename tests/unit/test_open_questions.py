@@ -364,3 +364,10 @@ def test_an_unread_column_with_few_values_is_asked_about_unless_it_is_no_label(h
     table("data/about.csv", header, *(row.format(**own) for own in cells))
     result = answered("data") if classes else found_unasked("data")
     assert result.images.classes == (classes or ("elbow", "wrist"))
+
+
+@pytest.mark.parametrize(("folder", "file"), [("test", "train.csv"), ("test_images", "train_labels.csv")])
+def test_plain_names_in_the_folder_of_another_part_are_asked_about(folder, file):
+    photos(f"data/{folder}/x{{i}}.png", i=NUMBERS)
+    write(file=f"data/{file}")
+    assert offered("data") == [Option(match="name")]

@@ -32,7 +32,7 @@ def has_plain_names(recipe: Recipe, files: Files) -> bool:
     index = files.tables.index
     covered = set[str]()
     for table in tables:
-        if not (images := _images_of(table, index)):
+        if not (images := _images_of(table, index)) or _lie_in_another_part(images, table):
             return False
         covered |= images
     return 2 * len(covered) > len(covered | _in_their_parts(index.images, tables))
@@ -69,6 +69,13 @@ def _images_of(table: _Names, index: ImageIndex) -> set[str]:
     images = {paths[0] for paths in found.values()}
     are_uploads = names != cells  # two uploads of one name may be two pictures
     return set() if are_uploads and len(images) < len(cells) else images
+
+
+def _lie_in_another_part(images: Collection[str], table: _Names) -> bool:
+    """Whether the table of one part names only images in the folders of others, as `train.csv` does in `test`."""
+    parts = parts_within(table.file.name)
+    folders = map(parts_within, set(map(dirname, images)))
+    return bool(parts) and all(own and parts.isdisjoint(own) for own in folders)
 
 
 def _in_their_parts(images: Collection[str], tables: Sequence[_Names]) -> set[str]:
