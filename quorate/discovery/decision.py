@@ -6,6 +6,7 @@ full, so that one more command can settle the classes, the groups and the split.
 
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from quorate.data.findings import Finding
 from quorate.data.reading.path_patterns import literal
 from quorate.discovery.check.doubts import STRAY, other_spellings
 from quorate.discovery.check.role_advice import unread_labels
-from quorate.discovery.check.trial import Trial, try_reading
+from quorate.discovery.check.trial import Trial, found_by_name, try_reading
 from quorate.discovery.check.unused_tables import check_unused_logs
 from quorate.discovery.options import Answer, Option, Question, either
 from quorate.discovery.propose.class_answers import class_answers
@@ -54,6 +55,25 @@ def decide(source: Path, choices: Choices, cache: Path, *, is_site: bool = False
             raise
         answer = Option(encoding="cp1252"), "if it is from Windows in Western Europe; otherwise save it as UTF-8"
         raise Question(error.message, [answer]) from None
+    except Question as question:
+        if choices.match or Option(match="name") not in (option for option, _ in question.answers):
+            raise
+        texts = [question.message, *_also_matched(source, Option(match="name").added_to(choices), cache)]
+        raise Question("; the same answer counts for ".join(dict.fromkeys(texts)), question.answers) from None
+
+
+def _also_matched(source: Path, choices: Choices, cache: Path) -> list[str]:
+    """Describe the tables that find their images only by name. A question about rows gets its first answer."""
+    with suppress(DataError):
+        files = Files(source, choices)
+        try:
+            reading = _tried(files, cache, is_site=False).trial.reading
+        except Question as question:
+            answered = question.answers[0][0].added_to(choices) if question.answers else choices
+            is_new = {*answered.keep, *answered.drop} != {*choices.keep, *choices.drop}
+            return _also_matched(source, answered, cache) if is_new else []
+        return [finding.text for finding in found_by_name(reading.recipe, files)]
+    return []
 
 
 def _decide(files: Files, cache: Path, *, is_site: bool) -> Decision:

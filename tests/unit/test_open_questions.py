@@ -371,3 +371,14 @@ def test_plain_names_in_the_folder_of_another_part_are_asked_about(folder, file)
     photos(f"data/{folder}/x{{i}}.png", i=NUMBERS)
     write(file=f"data/{file}")
     assert offered("data") == [Option(match="name")]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("status", ["done", "rejected"])
+def test_the_question_about_names_lists_each_table_that_its_answer_counts_for(status):
+    photos("data/scans/x{i}.png", i=NUMBERS)
+    rows = (f"old/x{i}.png,{PETS[i % 2]},{status if i < 2 else 'done'}" for i in NUMBERS)
+    table("data/labels.csv", "image,label,status", *rows)
+    write_patients(lambda i: f"other_study/x{i}.png")
+    with pytest.raises(Question, match=r"labels\.csv.*old/x0\.png.*patients\.csv.*other_study/x0\.png"):
+        found_unasked("data")

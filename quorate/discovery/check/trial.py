@@ -10,7 +10,7 @@ from quorate.data.findings import Finding
 from quorate.data.images import Images
 from quorate.data.reading.data_params import data_of
 from quorate.data.reading.field_values import FieldValues
-from quorate.data.reading.fields import columns_in
+from quorate.data.reading.fields import MAIN, columns_in
 from quorate.data.reading.part_names import part_named
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.unsure import FOREIGN_PATHS, Unsure
@@ -121,6 +121,13 @@ def _without_plain_names(recipe: Recipe, files: Files) -> list[Finding]:
         return []
     values = FieldValues(files.tables.all_images, recipe.tables, matching=replace(recipe, match=None).matching)
     others = (name for name, join in recipe.tables.items() if not (name in recipe.label_tables or join.matches))
+    return [finding for name in others for finding in values.table(name).unsettled]
+
+
+def found_by_name(recipe: Recipe, files: Files) -> list[Finding]:
+    """Return a warning for each further table whose paths lead into other folders than those of its images."""
+    values = FieldValues(files.tables.all_images, recipe.tables, matching=lambda _: "warn")
+    others = (name for name, join in recipe.tables.items() if name != MAIN and not join.matches)
     return [finding for name in others for finding in values.table(name).unsettled]
 
 
