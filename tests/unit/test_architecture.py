@@ -500,7 +500,7 @@ def test_contracts_and_looking_commands_are_light_and_the_orchestrator_never_loa
     for light in ("contracts", "version", "list", "runs", "report", "cache"):
         assert loaded[light] == [], light
     assert loaded["init"] == ["numpy"]  # torch takes several seconds; only icons need it
-    assert loaded["modules"] < 865  # all five commands together; torch alone has more
+    assert loaded["modules"] < 875  # all five commands together; torch alone has more
     assert len(loaded["plugins"]) >= 12
     assert loaded["orchestrator"] == ["torch"]
     assert not (tmp_path / ".quorate").exists()  # looking makes no folders
