@@ -101,7 +101,8 @@ def test_a_server_that_cannot_work_is_a_mistake_with_a_cure(
 def test_a_command_refuses_a_cluster_in_one_line(servers: dict[str, Server], tmp_path: Path, words: list[str]) -> None:
     env = os.environ | dict.fromkeys(("QUORATE_BUS", "QUORATE_STATE"), servers["cluster"].url)
     done = run([*CLI, *words], cwd=tmp_path, env=env)
-    assert done.returncode == 2 and done.stderr.count("\n") == 1 and "cluster mode" in done.stderr, done.stderr
+    said = [line for line in done.stderr.splitlines() if not line.endswith(" ...")]  # a slow start shows its progress
+    assert done.returncode == 2 and len(said) == 1 and "cluster mode" in said[0], done.stderr
 
 
 def test_a_sentinel_may_have_a_password_of_its_own(servers: dict[str, Server], tmp_path: Path) -> None:
