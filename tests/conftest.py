@@ -18,6 +18,7 @@ __all__ = ["browser", "redis_server", "s3_server"]
 pytest.register_assert_rewrite("tests.support")
 pytest_plugins = [
     "tests.support.isolation",
+    "tests.support.snapshots",
     "tests.support.tiers",
     "tests.support.changed_first",
     "tests.support.time_limit",
