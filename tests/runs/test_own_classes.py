@@ -63,7 +63,8 @@ def test_train_takes_a_class_of_a_function_with_its_params_and_profile_and_a_bac
     widths = []
     mine = linear(widths)
     owners = {folder.name: ImageFolder(folder) for folder in Path("images").iterdir()}
-    result = quorate.train(owners, method={"name": mine, "params": {"width": 7}}, backbone=ToyBackbone, verbose=False)
+    params = {"width": 7, "lr": 0.1}  # from its random start, it must catch up with zero-shot in three steps
+    result = quorate.train(owners, method={"name": mine, "params": params}, backbone=ToyBackbone, verbose=False)
     assert result.version == 3 and set(widths) == {7}
     image = next(Path("images").glob("*/*/*"))
     assert quorate.load(result.name, plugins=[mine, ToyBackbone]).predict(image) == result.predict(image)

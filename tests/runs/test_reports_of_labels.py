@@ -10,6 +10,8 @@ from quorate.infra.terminal.formatting import percent
 from quorate.reports import _labels, _result, run_document
 from quorate.reports.run_document import verdicts
 from quorate.reports.screen import HEIGHT
+from quorate.schemas.from_events import decline
+from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.scores._paired import Difference
 from quorate.schemas.scores.benefit import Change, Question
 from quorate.schemas.scores.headline import bounds
@@ -122,14 +124,16 @@ def test_a_label_is_named_for_one_reason(result, changes, worry):
     assert worry in said
 
 
-def test_recall_at_one_half_and_the_accuracy_are_no_worry(result):
+def test_recall_at_one_half_and_the_accuracy_are_no_worry(result, monkeypatch):
     report = result.details
     worse = report.accuracy.model_copy(update={"final": dict.fromkeys(report.accuracy.final, 0.0)})
     classes = tuple(c.model_copy(update={"recall": 0.0}) for c in report.classes)
     changed = report.model_copy(update={"accuracy": worse, "classes": classes})
     assert run_document.worries(changed) == run_document.worries(report)
     fallen = report.headline.model_copy(update={"zero_shot": 0.99, "score": CHANCE})
-    assert any("AUC 99.0 to 55.0" in w for w in run_document.worries(report.model_copy(update={"headline": fallen})))
+    monkeypatch.setattr(decline, "headline_at", lambda *_: fallen)
+    found = decline.decline_at(Evaluations(result._events), report.version)
+    assert any("AUC 99.0 to 55.0" in w for w in run_document.worries(report.model_copy(update={"decline": found})))
 
 
 def test_the_earlier_model_is_compared_by_auc_only(result):
