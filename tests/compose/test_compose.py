@@ -48,7 +48,7 @@ METRICS = {"prometheus", "grafana"}
 CHECKED = {"redis", "minio", "worker", "flower", "key-holder"}
 LONG_RUNNING = {*CHECKED, "service", "copier"}
 ONE_SHOT = {"volumes", "secrets", "init", "orchestrator", "results"}
-pytestmark = [pytest.mark.compose, pytest.mark.timeout(3600), pytest.mark.usefixtures("fresh_clone", "newest_compose")]
+pytestmark = [pytest.mark.timeout(3600), pytest.mark.usefixtures("fresh_clone", "newest_compose")]
 
 
 @pytest.fixture(scope="module")

@@ -14,8 +14,6 @@ from quorate.cli.compose.owner_folders import OwnerFolder
 from tests.compose.releases import NEWEST, OLDEST, RELEASES, program
 from tests.compose.stack import ROOT, missing
 
-pytestmark = pytest.mark.compose
-
 STACKS = {
     "pool": "compose.yaml:compose.gpu.yaml",
     "owners": "compose.yaml:compose.owners.yaml:compose.gpu.owners.yaml",

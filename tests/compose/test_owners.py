@@ -39,7 +39,7 @@ from tests.compose.stack import (
     wait_for_versions,
 )
 
-pytestmark = [pytest.mark.compose, pytest.mark.timeout(3600), pytest.mark.usefixtures("fresh_clone", "newest_compose")]
+pytestmark = [pytest.mark.timeout(3600), pytest.mark.usefixtures("fresh_clone", "newest_compose")]
 
 PHOTOS = os.environ.get("QUORATE_SCREENSHOTS")
 DATA = CLONE / ("blood-cells" if PHOTOS else "our icons")

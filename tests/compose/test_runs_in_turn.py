@@ -26,7 +26,7 @@ from tests.compose.stack import (
     wait_for_versions,
 )
 
-pytestmark = [pytest.mark.compose, pytest.mark.timeout(3600), pytest.mark.usefixtures("one_worker")]
+pytestmark = [pytest.mark.timeout(3600), pytest.mark.usefixtures("one_worker")]
 
 ENDLESS = """\
 name: endless

@@ -12,7 +12,7 @@ from tests.stack.servers import needed
 from tests.support.serving import HANGS_S, TOKEN, coloured, opened, trained
 
 ROOT = Path(__file__).parents[2]
-pytestmark = [pytest.mark.compose, pytest.mark.timeout(3600), pytest.mark.usefixtures("oldest_compose")]
+pytestmark = [pytest.mark.timeout(3600), pytest.mark.usefixtures("oldest_compose")]
 
 
 def has_engine() -> bool:

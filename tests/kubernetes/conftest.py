@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from tests.kubernetes.cluster import Namespace, check_kubeconfig
-from tests.kubernetes.rendering import RELEASES, Helm, installed_helm
 
 IN_USE: list[Namespace] = []
 
@@ -47,9 +46,3 @@ def namespaces(pytestconfig: pytest.Config) -> Iterator[Callable[[str], Namespac
     while IN_USE:
         namespace = IN_USE.pop()
         namespace.kubectl("delete", "namespace", namespace.name, "--wait=false")
-
-
-@pytest.fixture(scope="session", params=RELEASES)
-def helm(request: pytest.FixtureRequest) -> Helm:
-    """Each release of Helm that the Makefile installs. It knows no cluster."""
-    return installed_helm(request.param)

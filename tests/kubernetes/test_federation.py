@@ -15,8 +15,6 @@ from tests.kubernetes import guide
 from tests.kubernetes.claims import ARCHIVIST, LISTING, fill_claim
 from tests.kubernetes.cluster import CHARTS, Namespace, eventually
 
-pytestmark = pytest.mark.kubernetes
-
 SITE = "quorate-site-0"
 COORDINATOR = "quorate-coordinator-0"
 LEDGER = "private/.ledger.jsonl"

@@ -16,8 +16,6 @@ from tests.kubernetes import guide
 from tests.kubernetes.claims import LISTING, empty_claim, fill_claim
 from tests.kubernetes.cluster import Namespace, eventually
 
-pytestmark = pytest.mark.kubernetes
-
 COORDINATOR = "quorate-coordinator-0"
 WORKERS = "app.kubernetes.io/component=worker"
 RELEASE = "app.kubernetes.io/instance=quorate"

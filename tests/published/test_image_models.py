@@ -1,6 +1,5 @@
 """Image models without a text tower, with their real weights."""
 
-import pytest
 import timm
 import torch
 import transformers
@@ -11,7 +10,6 @@ from quorate.data.shapes import generator
 from quorate.models.image_model import ImageModel
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.published
 DINO, RESNET = "facebook/dinov2-small", "timm/resnet18.a1_in1k"
 IMAGE = Image.fromarray(generator.image(0, "cartoon", "boat", 0)).resize((200, 160))
 

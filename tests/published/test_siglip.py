@@ -33,7 +33,6 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ALL
 
-pytestmark = pytest.mark.published
 CLASSES = ("boat", "butterfly")
 TEXTS = ["a photo of a dog.", "Two  DOGS,\trunning!", "rolled-in_scale", "Größe 猫 🐈", "", "(x) a/b <c>", "word " * 90]
 NEW = [f"new/{name}.png" for name in CLASSES]

@@ -19,7 +19,6 @@ from quorate.data.shapes import generator
 from quorate.models.open_clip import OpenClip
 from quorate.schemas.errors import ConfigError
 
-pytestmark = pytest.mark.published
 NAME = "google/siglip2-base-patch16-224"
 CLASSES = ("boat", "butterfly")
 PLAIN = ["A photo of a Dog.", "rolled-in_scale", "Größe 猫 🐈", "", "(x) a/b <c> 2024", "word " * 90]

@@ -38,7 +38,6 @@ from tests.stack.sites import exported
 from tests.support.messages import DESCRIBE_TASK
 from tests.support.toys import experiment
 
-pytestmark = pytest.mark.stack
 QUEUE, INBOX, STREAM = "quorate:bus:quorate.site.clinic", inbox("clinic", "r"), "quorate:run:{r}:stream"
 FORBIDDEN = {
     "take the tasks of others": [f"BRPOP {QUEUE}2 1", f"BRPOP {QUEUE} {QUEUE}2 1", "BRPOP quorate:bus:quorate.pool 1"],

@@ -35,7 +35,6 @@ from tests.support.mutations import mutants, noise
 from tests.support.run_audit import whole
 from tests.support.toys import experiment, paint
 
-pytestmark = pytest.mark.stack
 CLI = [sys.executable, "-m", "quorate.cli.app"]
 ROOT = Path(__file__).parents[2]
 ROUNDS = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0}

@@ -13,7 +13,7 @@ from tests.support.four_sites import FOUR
 from tests.support.growing_sites import grow
 from tests.support.up_process import up
 
-pytestmark = [pytest.mark.stack, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.timeout(1200)
 SUBMIT = "quorate submit joint.yaml --set rounds.versions=2"
 
 

@@ -20,7 +20,7 @@ from tests.support.site_federation import ledger_of
 from tests.support.site_images import write_site_images
 from tests.support.up_process import up
 
-pytestmark = [pytest.mark.stack, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 OPTIONS = {"north": "", "south": " --yes"}
 """Only south confirms its classes."""
 

@@ -22,7 +22,6 @@ from quorate.infra.state_store.redis_state import client
 from tests.stack.servers import environment, eventually, needed
 from tests.support.site_federation import command
 
-pytestmark = pytest.mark.stack
 SUMS, UPDATE, LOST, OTHER = (os.urandom(4096) for _ in range(4))
 VOLUMES = UP_FOLDER / "s3"
 

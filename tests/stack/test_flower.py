@@ -37,7 +37,6 @@ EVERYWHERE = {
     "/api/tasks?limit=10000": "quorate.execute",
     "/api/workers?refresh=1": "pool@",
 }
-pytestmark = pytest.mark.stack
 
 
 @dataclass(frozen=True)

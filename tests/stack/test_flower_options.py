@@ -21,7 +21,6 @@ from quorate.schemas.run_records import OpenTask
 from tests.stack.servers import HANGS_S, eventually
 from tests.stack.tls import certificate
 
-pytestmark = pytest.mark.stack
 LOGIN = urllib3.make_headers(basic_auth="ops:pw")
 
 

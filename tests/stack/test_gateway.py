@@ -53,7 +53,7 @@ from tests.support.site_images import write_site_images
 from tests.support.toys import Office, written
 from tests.support.up_process import said, up
 
-pytestmark = [pytest.mark.stack, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 ROOT = Path(__file__).parents[2]
 EXPERIMENT = """
 name: joint

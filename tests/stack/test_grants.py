@@ -32,7 +32,6 @@ from quorate.schemas.errors import BlobCorrupt, BlobExists
 from quorate.schemas.messages import Grant
 from tests.stack.servers import needed, needs_haproxy
 
-pytestmark = pytest.mark.stack
 UPDATE = keys.upload("joint", "updates", "v0-north-0", 1, "north")
 ONCE = {"if-none-match": "*"}
 SHA = "0" * 64

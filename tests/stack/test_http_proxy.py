@@ -27,7 +27,6 @@ from tests.stack.tls import TlsDoor, certificate, relay
 from tests.support.embedded import ignore
 from tests.support.toys import experiment
 
-pytestmark = pytest.mark.stack
 Routes = dict[str, Callable[[], socket.socket]]
 
 

@@ -26,8 +26,6 @@ from tests.support.label_page import answers_in, numbered, served
 from tests.support.site_federation import command
 from tests.support.toys import COLOURS, paint
 
-pytestmark = pytest.mark.stack
-
 MARKUP = "<img src=x onerror=alert(1)>"
 RED = """(image) => {
   const context = new OffscreenCanvas(1, 1).getContext("2d");

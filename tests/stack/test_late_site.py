@@ -3,7 +3,6 @@
 import sys
 from pathlib import Path
 
-import pytest
 import yaml
 
 from quorate.infra.local.child_process import Child, wait_for
@@ -16,7 +15,6 @@ from tests.support.fork_server import start
 from tests.support.run_audit import whole
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.stack
 CLI = [sys.executable, "-m", "quorate.cli.app"]
 ROOT = Path(__file__).parents[2]
 WITHIN_S = 120.0

@@ -22,7 +22,7 @@ from tests.support.hospitals import BACKBONE
 from tests.support.toys import paint
 from tests.support.up_process import said, up
 
-pytestmark = [pytest.mark.stack, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 ROOT = Path(__file__).parents[2]
 METHOD = "tests.stack.plugins:Obedient"
 SITES = ("east", "north", "south")

@@ -11,8 +11,6 @@ from quorate.use.predicting.given_images import GivenImages
 from quorate.use.predicting.maps_page import writing_maps
 from tests.support.serving import coloured, opened, served, trained
 
-pytestmark = pytest.mark.stack
-
 MARKUP = "<img src=x onerror=alert(1)>&a=#"
 WIDTHS = "images => Promise.all(images.map(image => image.decode().then(() => image.naturalWidth)))"
 

@@ -32,7 +32,6 @@ from tests.support.fork_server import start
 from tests.support.run_audit import whole
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.stack
 ROOT = Path(__file__).parents[2]
 CLI = [sys.executable, "-m", "quorate.cli.app"]
 WITHIN_S = 120.0

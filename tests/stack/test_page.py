@@ -45,7 +45,6 @@ SMALLEST = """Math.min(...[...document.querySelectorAll("svg text")].map(text =>
   return parseFloat(getComputedStyle(text).fontSize) * Math.hypot(a, b);
 }))"""
 """The size in pixels at which the smallest word of all plots is shown."""
-pytestmark = pytest.mark.stack
 
 
 def type_in(folder: Path, *commands: list[str]) -> None:

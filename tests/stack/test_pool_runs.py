@@ -16,8 +16,6 @@ from tests.support.api_experiments import experiment
 from tests.support.stack_commands import ROOT, quorate, up
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.stack
-
 
 @dataclass(frozen=True)
 class Pool:

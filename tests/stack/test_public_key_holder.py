@@ -2,14 +2,10 @@
 
 from pathlib import Path
 
-import pytest
-
 from quorate.cli.key_holder import DEFAULT_FOLDER
 from quorate.infra.local.free_ports import free_port
 from tests.stack.servers import needs_haproxy
 from tests.support.up_process import up
-
-pytestmark = pytest.mark.stack
 
 
 def test_a_public_coordinator_starts_no_key_holder(tmp_path: Path) -> None:

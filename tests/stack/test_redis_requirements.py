@@ -30,7 +30,6 @@ from tests.stack.servers import eventually, needs_haproxy
 from tests.stack.sites import CLI
 from tests.support.fork_server import run
 
-pytestmark = pytest.mark.stack
 NO_INFO = "user default on nopass ~* +@all -info"
 SENTINEL_USER = (
     "ACL SETUSER client ON >own -@all +auth +client|getname +client|id +client|setname +command +hello +ping +role "

@@ -13,8 +13,6 @@ from tests.support.api_experiments import asked
 from tests.support.site_federation import command
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.stack
-
 MARKUP = '=<img src=x onerror=alert(1)>,"'
 
 

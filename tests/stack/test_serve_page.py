@@ -3,14 +3,12 @@
 from contextlib import closing
 from dataclasses import replace
 
-import pytest
 from playwright.sync_api import expect
 
 from tests.support.serving import TOKEN, coloured, flag_by_colour, opened, run, served
 
 __all__ = ["run"]
 
-pytestmark = pytest.mark.stack
 
 MARKUP = "<img src=x onerror=alert(1)>"
 DROP = """([name, bytes]) => {

@@ -4,7 +4,6 @@ import sys
 import urllib.request
 from pathlib import Path
 
-import pytest
 import yaml
 
 from quorate.infra.local.child_process import Child, wait_for
@@ -19,7 +18,6 @@ from tests.support.fork_server import ROOT, clean_environment, run, start
 from tests.support.hospitals import BACKBONE, painted
 from tests.support.run_audit import whole
 
-pytestmark = pytest.mark.stack
 CLI = [sys.executable, "-m", "quorate"]
 WITHIN_S = 180.0
 

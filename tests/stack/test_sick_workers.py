@@ -8,7 +8,6 @@ from tests.stack.field import ROOT, SYNC, Field, stage
 from tests.stack.servers import eventually
 
 __all__ = ["stage"]
-pytestmark = pytest.mark.stack
 METHOD = {"name": "tests.stack.plugins:Failing"}
 
 

@@ -33,7 +33,6 @@ from tests.support.run_audit import whole
 from tests.support.toys import experiment
 from tests.support.up_process import up
 
-pytestmark = pytest.mark.stack
 SITES = ("archive", "clinic")
 ROUNDS = {"versions": 3, "in_flight": 2, "quorum": 2, "floor": 2, "deadline_s": 120}
 

@@ -21,8 +21,6 @@ from tests.support.fork_server import start
 from tests.support.stack_commands import CLI, ROOT, WITHIN_S, quorate
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.stack
-
 
 @pytest.fixture
 def sites(redis_server: Redis, s3_server: S3, tmp_path: Path) -> Iterator[dict[str, Path]]:

@@ -31,7 +31,6 @@ from tests.support.embedded import ignore
 from tests.support.fork_server import start
 from tests.support.toys import experiment, paint
 
-pytestmark = pytest.mark.stack
 ROOT = Path(__file__).parents[2]
 RATE = 5_000_000
 """Bytes that the line moves in a second, each way."""

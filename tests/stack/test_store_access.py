@@ -17,7 +17,6 @@ from quorate.infra.sites.certificates import shared_certificate
 from tests.stack.listeners import Address, listeners
 from tests.stack.servers import HANGS_S, eventually, needed
 
-pytestmark = pytest.mark.stack
 KEY, SUMS = "runs/jan/sums", b"the sums of north"
 GRPC = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"
 """The greeting of HTTP/2, which a gRPC server answers with a frame of settings."""

@@ -19,7 +19,6 @@ from tests.stack.servers import needed, needs_haproxy
 from tests.support.site_federation import command
 from tests.support.up_process import said, up
 
-pytestmark = pytest.mark.stack
 SECRET = "the secret of an earlier release"
 OBJECTS = {
     "runs/a/versions/00000000.json": b"{}",

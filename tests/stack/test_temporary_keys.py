@@ -14,7 +14,6 @@ from quorate.infra.runtime import connect_blobs
 from quorate.schemas.errors import GrantRefused
 from tests.stack.servers import needed
 
-pytestmark = pytest.mark.stack
 NAMES = ("ACCESS_KEY", "SECRET_KEY", "SESSION_TOKEN")
 
 

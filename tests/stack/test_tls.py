@@ -29,7 +29,6 @@ from tests.support.fork_server import start
 from tests.support.run_audit import whole
 from tests.support.toys import experiment, paint
 
-pytestmark = pytest.mark.stack
 ROOT = Path(__file__).parents[2]
 ROUNDS = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0}
 UNTRUSTED = "the server's certificate is not trusted"

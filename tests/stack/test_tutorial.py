@@ -34,7 +34,7 @@ from tests.stack.servers import eventually, needed, needs_haproxy
 from tests.support import fork_server
 from tests.support.own_certificate import issue
 
-pytestmark = [pytest.mark.stack, pytest.mark.timeout(2400)]
+pytestmark = pytest.mark.timeout(2400)
 DOCS = Path(__file__).parents[2] / "docs"
 SITES = ("north", "south", "east")
 READY = {"quorate up": "Ctrl-C stops all", "quorate join": '"event": "ready"'}

@@ -20,8 +20,6 @@ from tests.stack.processes import sessions
 from tests.stack.servers import HANGS_S
 from tests.support.up_process import UP, WITHIN_S, eventually, said, up
 
-pytestmark = pytest.mark.stack
-
 
 def test_what_it_prints_works_and_ctrl_c_leaves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "flowerconfig.py").write_text("basic_auth = []\n")  # settings that are meant for another Flower

@@ -22,7 +22,7 @@ from tests.support.fork_server import run, start
 from tests.support.site_images import write_site_images
 from tests.support.toys import paint
 
-pytestmark = [pytest.mark.stack, pytest.mark.timeout(1500)]
+pytestmark = pytest.mark.timeout(1500)
 ROOT = Path(__file__).parents[2]
 OLD_COMMIT, VERSIONS, WITHIN_S = "99f64b21", 40, 400
 EXPERIMENT = f"""

@@ -30,7 +30,6 @@ from tests.support.run_audit import whole
 from tests.support.toys import paint
 from tests.support.up_process import up
 
-pytestmark = pytest.mark.stack
 ROUNDS = {"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1, "deadline_s": 3600}
 ENDLESS = {"name": "fedavg", "params": {"epochs": 10**9}}
 

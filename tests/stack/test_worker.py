@@ -46,8 +46,6 @@ from tests.stack.servers import (
 from tests.support.fork_server import start
 from tests.support.toys import Office, experiment, paint
 
-pytestmark = pytest.mark.stack
-
 
 class Stack:
     """One worker of the pool on the servers of the session, and somebody who plays the loop."""

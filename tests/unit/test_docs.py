@@ -279,7 +279,7 @@ def test_every_setting_that_is_named_exists(page: Path) -> None:
 @pytest.mark.parametrize("page", PAGES, ids=IDS)
 def test_every_yaml_example_is_understood(page: Path) -> None:
     if page.name == "kubernetes.md":
-        return  # it has the values of charts, which tests/kubernetes/test_chart_rules.py renders
+        return  # it has the values of charts, which tests/charts/test_chart_rules.py renders
     for block in blocks(page.read_text(), "yaml"):
         document = yaml.safe_load(block)
         if "method" in document:

@@ -4,15 +4,13 @@ import contextlib
 import socket
 import socketserver
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from quorate.infra.clock import VirtualClock
-from quorate.infra.local.local_servers import Redis
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import CheckedStore
 from quorate.infra.state_store.state import Answer, FileState
@@ -20,7 +18,7 @@ from quorate.infra.state_store.stream import FileStream
 from quorate.orchestrator.storage import lease as lease_module
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
 from quorate.schemas.errors import BlobUnavailable, LeaseLost, SettingsError, StoreUnavailable
-from quorate.schemas.messages import BlobRef
+from tests.support.slow_blobs import SlowBlobs
 
 
 class Taken(FileState):
@@ -80,29 +78,6 @@ def test_a_loop_that_hung_while_another_took_over_writes_nothing_more(
     assert list(FileBlobs(tmp_path / "blobs").keys("")) == ["before"]
 
 
-class Slow(FileBlobs):
-    """Files behind a slow line: each object takes until `enough` is true, and two minutes at most."""
-
-    enough: Callable[[], bool]
-
-    def put(self, key: str, data: bytes, *, if_absent: bool = False) -> BlobRef:
-        self.wait()
-        return super().put(key, data, if_absent=if_absent)
-
-    def get(self, ref: BlobRef) -> bytes:
-        self.wait()
-        return super().get(ref)
-
-    def read(self, key: str, *, limit: int) -> bytes:
-        self.wait()
-        return super().read(key, limit=limit)
-
-    def wait(self) -> None:
-        until = time.monotonic() + 120
-        while not self.enough() and time.monotonic() < until:
-            time.sleep(0.01)
-
-
 @pytest.fixture
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     """Leases that are extended ten times as often, and that no pause of the machine ends."""
@@ -113,41 +88,12 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
 LARGE = bytes(lease_module.LARGE_BYTES)
 
 
-@pytest.mark.stack
-@pytest.mark.parametrize("how", ["put", "get", "read"])
-def test_a_loop_keeps_its_lease_while_it_moves_a_large_object(
-    tmp_path: Path, quick: None, redis_server: Redis, how: str
-) -> None:
-    from quorate.infra.state_store.redis_state import RedisState, client, key
-
-    state, run = RedisState(redis_server.url), f"large-{how}-{time.time_ns()}"
-    owner = Lease(run, "me", state)
-    owner.acquire()
-    slow, left_s, redis = Slow(tmp_path), list[int](), client(redis_server.url)
-    ref, blobs = FileBlobs(tmp_path).put("k", LARGE), LeasedBlobs(slow, owner)
-
-    def was_extended_three_times() -> bool:
-        if (left := redis.ttl(key(run, "lease"))) > 600:
-            left_s.append(left)
-            redis.expire(key(run, "lease"), 600)  # most of the lease has passed
-        return len(left_s) > 3
-
-    slow.enough = was_extended_three_times
-    {
-        "put": lambda: blobs.put("l", LARGE),
-        "get": lambda: blobs.get(ref),
-        "read": lambda: blobs.read("k", limit=ref.size),
-    }[how]()
-    assert len(left_s) > 3 and not state.acquire(run, "rival", 60)
-    owner.release()
-
-
 def test_a_loop_that_loses_its_lease_while_it_moves_a_large_object_hears_of_it(
     tmp_path: Path, state: Taken, quick: None, now: list[float]
 ) -> None:
     owner = Lease("r", "me", state)
     owner.acquire()
-    slow, before = Slow(tmp_path / "blobs"), set(threading.enumerate())
+    slow, before = SlowBlobs(tmp_path / "blobs"), set(threading.enumerate())
     now[0] += lease_module.RENEW_EVERY_S / 2  # too little for the loop itself to extend the lease
     slow.enough = lambda: state.saves > 2
     blobs, lived = LeasedBlobs(slow, owner), owner.extended
@@ -165,7 +111,7 @@ def test_a_state_store_that_is_away_for_a_moment_does_not_end_a_long_transfer(
 ) -> None:
     owner = Lease("r", "me", state)
     owner.acquire()
-    slow, tried = Slow(tmp_path / "blobs"), list[str]()
+    slow, tried = SlowBlobs(tmp_path / "blobs"), list[str]()
 
     def save(run: str, owner: str, ttl_s: float, value: str | None = None) -> Answer:
         tried.append(run)

@@ -2,11 +2,7 @@
 
 from typing import Any
 
-import pytest
-
-from tests.kubernetes.rendering import Helm, Object, container, of_kind, pods
-
-pytestmark = pytest.mark.charts
+from tests.charts.rendering import Helm, Object, container, of_kind, pods
 
 OWN = "lab"
 NAME = "app.kubernetes.io/name"

@@ -13,10 +13,8 @@ import pytest
 import yaml
 
 from quorate.schemas.experiment import Rounds
+from tests.charts.rendering import Helm, Object, container, containers, of_kind, pods, variables
 from tests.kubernetes.cluster import CHARTS, ROOT
-from tests.kubernetes.rendering import Helm, Object, container, containers, of_kind, pods, variables
-
-pytestmark = pytest.mark.charts
 
 SITE = {"images": {"existingClaim": "images"}}
 GATEWAY = {"gateway": {"enabled": True}}

@@ -17,7 +17,6 @@ from tests.support.hospitals import BACKBONE, painted
 from tests.support.run_audit import whole
 from tests.support.small_runs import events
 
-pytestmark = [pytest.mark.stack, pytest.mark.faults]
 CLI = [sys.executable, "-m", "quorate.cli.app"]
 METHOD = "tests.stack.plugins:Moody"
 ROUNDS = {"tolerance": 0.06, "min_updates": 3, "deadline_s": 8, "grace_s": 0.5}

@@ -13,7 +13,6 @@ from tests.stack.processes import held_up
 from tests.stack.servers import eventually
 
 __all__ = ["stage", "undisturbed"]
-pytestmark = [pytest.mark.stack, pytest.mark.faults]
 FROZEN_S = 20.0
 
 

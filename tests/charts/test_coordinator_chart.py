@@ -15,10 +15,8 @@ from quorate.infra.queues import bus
 from quorate.infra.settings import PREFIX, Settings
 from quorate.infra.terminal.host_commands import HostCommands
 from quorate.schemas.advice import Command, Flag, render
+from tests.charts.rendering import Helm, Object, container, containers, of_kind, pods, variables
 from tests.kubernetes.cluster import CHARTS, ROOT
-from tests.kubernetes.rendering import Helm, Object, container, containers, of_kind, pods, variables
-
-pytestmark = pytest.mark.charts
 
 CHART = "quorate"
 GATEWAY = {"gateway": {"enabled": True}}

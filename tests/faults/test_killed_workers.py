@@ -22,7 +22,6 @@ from tests.stack.servers import eventually, shown_on
 from tests.support import embedded
 
 __all__ = ["stage", "undisturbed"]
-pytestmark = [pytest.mark.stack, pytest.mark.faults]
 MANIFEST = r'manifest\r\n.*"task_id":"v1-flat-0-'
 QUORUM = {"in_flight": 4, "quorum": 3, "floor": 2, "grace_s": 2, "deadline_s": 60, "max_staleness": 2,
           "min_updates": 0, "keep_latest": False}  # fmt: skip

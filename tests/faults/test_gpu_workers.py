@@ -10,7 +10,6 @@ from tests.stack.processes import Process, sessions
 from tests.stack.servers import eventually
 
 __all__ = ["stage"]
-pytestmark = [pytest.mark.stack, pytest.mark.faults]
 RUN = {"method": {"name": "fedclip"}, "device": "cuda", "versions": 1, "rounds": SYNC | {"retries": 0}}
 
 

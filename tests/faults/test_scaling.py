@@ -12,7 +12,6 @@ from tests.stack.field import SYNC, Field, resolved, stage
 from tests.support import embedded
 
 __all__ = ["stage"]
-pytestmark = [pytest.mark.stack, pytest.mark.faults]
 
 
 def test_from_one_worker_to_four_and_back_to_one(stage: Field) -> None:

@@ -12,10 +12,8 @@ from quorate.cli.compose.site_pod import Pod
 from quorate.infra.terminal.host_commands import HostCommands
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.policy import Level, Policy
+from tests.charts.rendering import containers, of_kind, pods, variables
 from tests.kubernetes.cluster import CHARTS
-from tests.kubernetes.rendering import containers, of_kind, pods, variables
-
-pytestmark = pytest.mark.charts
 
 CHART = "quorate-site"
 SITE = {"images": {"existingClaim": "images"}, "policy": {}}

@@ -7,12 +7,10 @@ import pytest
 import yaml
 
 from quorate import __version__
+from tests.charts.rendering import containers, of_kind, pods
 from tests.kubernetes.cluster import CHARTS
 from tests.kubernetes.guide import PAGE
-from tests.kubernetes.rendering import containers, of_kind, pods
 from tests.support.page_examples import FENCE
-
-pytestmark = pytest.mark.charts
 
 NAMES = ("quorate", "quorate-site")
 CASES = [

@@ -11,8 +11,6 @@ from scripts.chaos_stack import ChaosStack
 from scripts.soak import soak
 from tests.stack.servers import needed
 
-pytestmark = [pytest.mark.stack, pytest.mark.faults]
-
 
 @pytest.fixture(autouse=True)
 def servers() -> None:

@@ -15,7 +15,6 @@ from tests.stack.servers import needed
 from tests.stack.small_disk import fill, small_disk
 
 __all__ = ["stage", "undisturbed"]
-pytestmark = [pytest.mark.stack, pytest.mark.faults]
 JUMPS = ("+3600", "-3600", "+0")
 """Seconds beside the true time, one after the other."""
 SLEEP = """import select, time

@@ -36,7 +36,6 @@ from tests.support.fork_server import run, start
 from tests.support.run_audit import whole
 from tests.support.toys import paint
 
-pytestmark = [pytest.mark.stack, pytest.mark.faults]
 SITES, VERSIONS = ("north", "south"), 4
 BACKBONE, TOLD = "tests.support.toys:ToyBackbone", "tests.stack.plugins:Told"
 

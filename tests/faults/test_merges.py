@@ -11,7 +11,6 @@ from tests.stack.field import SYNC, Field, resolved, stage
 from tests.support import embedded
 
 __all__ = ["stage"]
-pytestmark = [pytest.mark.stack, pytest.mark.faults]
 
 
 def asked(stage: Field, name: str) -> dict[str, Any]:

@@ -16,7 +16,6 @@ from tests.stack.proxy import Hold
 from tests.support import embedded
 
 __all__ = ["stage", "undisturbed"]
-pytestmark = [pytest.mark.stack, pytest.mark.faults]
 
 
 def decided(kind: str, version: int) -> str:
