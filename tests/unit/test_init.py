@@ -29,6 +29,17 @@ def made(*words: str) -> str:
     return done.output
 
 
+def draw_icons(root: Path) -> Path:
+    """Images for which the bundled `small` is chosen, so that nothing is downloaded."""
+    for name in ("circle", "square"):
+        (root / name).mkdir(parents=True)
+        for i in range(20):
+            image = Image.new("RGB", (64, 64), "white")
+            ImageDraw.Draw(image).rectangle((i, i, i + 20, i + 20), fill="red")
+            image.save(root / name / f"{i}.png")
+    return root
+
+
 def test_each_domain_is_an_owner_and_the_file_runs(folder: Path) -> None:
     paint(folder / "my images")
     said = made("my images")
@@ -62,12 +73,7 @@ def test_parameters_of_fedclip_do_not_change_the_proposed_method(folder: Path) -
 
 
 def test_the_backbone_fits_the_images_and_the_words(folder: Path) -> None:
-    for name in ("circle", "square"):
-        (folder / "drawn" / name).mkdir(parents=True)
-        for i in range(20):
-            image = Image.new("RGB", (64, 64), "white")
-            ImageDraw.Draw(image).rectangle((i, i, i + 20, i + 20), fill="red")
-            image.save(folder / "drawn" / name / f"{i}.png")
+    draw_icons(folder / "drawn")
     made("drawn")
     drawn = read_experiment(Path("drawn.yaml"))
     assert drawn.model.backbone.name == "small"
@@ -103,9 +109,9 @@ def test_one_owner_without_icons_needs_a_published_model(
 
 
 def test_an_experiment_without_a_backbone_is_warned_of(folder: Path) -> None:
-    experiment = quorate.init(paint(folder / "all"))
+    experiment = quorate.init(draw_icons(folder / "all"))
     del experiment["model"]
-    assert "no backbone is named" in str(quorate.check(experiment))
+    assert "no backbone is named, so a new run takes small" in str(quorate.check(experiment))
     assert "no backbone is named" not in str(quorate.check(experiment, model="tiny"))
 
 
