@@ -24,7 +24,6 @@ pytest_plugins = [
     "tests.support.time_limit",
     "tests.support.fixed_inputs",
     "tests.support.shared_fits",
-    "tests.support.shared_results",
     "tests.support.same_splits",
 ]
 
