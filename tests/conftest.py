@@ -24,7 +24,6 @@ pytest_plugins = [
     "tests.support.time_limit",
     "tests.support.fixed_inputs",
     "tests.support.shared_fits",
-    "tests.support.same_splits",
 ]
 
 telemetry.turn_off()  # tests import the libraries before Quorate
