@@ -19,11 +19,13 @@ def experiment(**changes: Any) -> dict[str, Any]:
 
 
 def asked(**changes: Any) -> dict[str, Any]:
+    """No domain is held out, and the owners fit no models of their own."""
     return {
         "name": "mine",
         "data": {"params": {"root": "images"}, "partition": "by_domain"},
         "model": TOY,
         "method": "fedclip",
         "rounds": {"versions": 2, "in_flight": 3, "quorum": 3, "floor": 1},
+        "evaluate": {"alone": False},
         **changes,
     }

@@ -11,12 +11,15 @@ from tests.support.toys import experiment
 SYNC = {"versions": 3, "in_flight": 4, "quorum": 4, "floor": 4, "grace_s": 0, "max_staleness": 0}
 QUORUM = {"versions": 8, "in_flight": 4, "quorum": 2, "floor": 1, "grace_s": 0.2, "deadline_s": 30, "max_staleness": 2}
 SLOW = {"latency": {"name": "lognormal", "params": {"median_s": 1, "sigma": 1.2}}, "dropout": 0.0}
+JOINT_ONLY = {"alone": False, "personal": False}
 
 
-def small(images: Path, **changes: object) -> Experiment:
+def small(images: Path, **changes: Any) -> Experiment:
+    """Four owners and one that is held out. They fit no models of their own, unless `evaluate` asks for these."""
     partition = Choice(name="by_domain", params={"clients_per_domain": 2})
     data = Data(params={"root": str(images)}, hold_out=("striped",), partition=partition)
-    return experiment(images, **{"rounds": SYNC, "data": data, **changes})
+    evaluate = JOINT_ONLY | changes.pop("evaluate", {})
+    return experiment(images, **{"rounds": SYNC, "data": data, "evaluate": evaluate, **changes})
 
 
 def in_mode(images: Path, mode: dict[str, Any]) -> Experiment:
