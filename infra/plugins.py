@@ -165,9 +165,11 @@ class About:
     facts: dict[str, Any]
 
 
-def about(package: str) -> Iterator[About]:
-    """The documentation of each plugin of a family, read without importing it."""
+def about(package: str, only: str | None = None) -> Iterator[About]:
+    """The documentation of each plugin of a family, or only of the named one, read without importing it."""
     for name, path in _files(package).items():
+        if only not in (None, name):
+            continue
         tree = ast.parse(Path(path).read_text(encoding="utf-8"))
         for node in tree.body:
             if isinstance(node, ast.ClassDef) and "Params" in [getattr(inner, "name", "") for inner in node.body]:

@@ -39,7 +39,7 @@ def details(name: str) -> str:
         return section_as_text(name)
     if name in FAMILIES:
         return "\n".join(f"{plugin.name:12} {plugin.summary}" for plugin in about(FAMILIES[name]))
-    found = [(family, plugin) for family, plugin in _all() if plugin.name == name]
+    found = [(family, plugin) for family, package in FAMILIES.items() for plugin in about(package, only=name)]
     if not found:
         hint = suggestion(name, {*FAMILIES, *SECTIONS, *(plugin.name for _, plugin in _all())})
         raise PluginError(f"there is no plugin {shorten(name)!r}", hint=hint)
