@@ -9,11 +9,11 @@ import yaml
 from quorate.api import functions
 from quorate.orchestrator.service.spool import Service, Spool
 from quorate.schemas.errors import ConfigError
-from tests.support.command_line import file, images, quorate
+from tests.support.command_line import cli, file, images, quorate
 from tests.support.hospitals import Federation, federated, painted
 from tests.support.terminal import in_terminal
 
-__all__ = ["file", "images", "quorate"]
+__all__ = ["cli", "file", "images", "quorate"]
 
 WITHOUT_EFFECT = (
     "use_all_labels=true", "model.inner_blocks=true", "rounds.tolerance=0.1", "rounds.keep_latest=true",
@@ -40,7 +40,7 @@ def sets(*overrides):
 @pytest.mark.slow
 @pytest.mark.parametrize("command", ["check", "run", "submit"])
 def test_a_pipe_and_a_terminal_get_each_value_that_cannot_be_used(command, quorate, file, tmp_path):
-    words = [command, file.name, *sets(*WITHOUT_EFFECT, "rounds.refill=at_arrival", "evaluate.alone=false")]
+    words = [command, file.name, *sets(*WITHOUT_EFFECT, "rounds.refill=at_arrival")]
     with Spool().as_service(Service(bus="local", max_runs=1)):
         piped, screen = quorate(*words), in_terminal(*words, cwd=tmp_path)
     assert piped.code == screen.status == 2
@@ -56,18 +56,18 @@ def test_python_gets_the_same_refusal(function, file):
         function(file, rounds={"tolerance": 0.1})
 
 
-def test_a_piped_check_says_that_masked_rounds_wait(quorate):
+def test_a_piped_check_says_that_masked_rounds_wait(cli):
     Path("jan.yaml").write_text(MASKED_SITES)
-    said = quorate("check", "jan.yaml").out
+    said = cli("check", "jan.yaml").out
     assert said.count("# All three sites wait for the slowest, because in a masked sum of two") == 1
     assert yaml.safe_load(said)["secure_aggregation"]
 
 
 @pytest.mark.parametrize("command", ["check", "run", "submit"])
-def test_all_conflicts_come_at_once_and_no_fallback_is_announced(command, quorate, file):
+def test_all_conflicts_come_at_once_and_no_fallback_is_announced(command, cli, file):
     conflicts = sets("privacy={epsilon: 3, unit: image}", "evaluate={patience: 2, thresholds: true}", "selector=oort")
     with Spool().as_service(Service(bus="local", max_runs=1)):
-        said = quorate(command, file.name, *conflicts, *sets("method.params.preset=narrow", "secure_aggregation=true"))
+        said = cli(command, file.name, *conflicts, *sets("method.params.preset=narrow", "secure_aggregation=true"))
     lines = [line for line in said.err.splitlines() if not line.startswith("starting")]
     assert (said.code, said.out) == (2, "")
     causes = ("evaluate.thresholds", "preset is narrow", "evaluate.patience", "oort")

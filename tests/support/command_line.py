@@ -1,17 +1,24 @@
-"""Runs commands as processes of their own, forked from one that has imported torch."""
+"""Runs the program `quorate` in a test's folder: in this process (`cli`), or in a fork of its own (`quorate`)."""
 
+import contextlib
+import os
+import signal
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from unittest.mock import patch
 
+import click
 import pytest
 import yaml
+from click.testing import CliRunner
 
+from quorate.cli import app
 from tests.support.fork_server import clean_environment, run
 from tests.support.toys import paint
 
-__all__ = ["Quorate", "Said", "clean_environment", "file", "images", "quorate"]
+__all__ = ["Quorate", "Said", "clean_environment", "cli", "file", "images", "quorate"]
 
 
 @dataclass(frozen=True)
@@ -36,6 +43,21 @@ def quorate(tmp_path: Path) -> Quorate:
     return ask
 
 
+@pytest.fixture
+def cli(tmp_path: Path) -> Iterator[Quorate]:
+    """Far quicker than a fork. It suits commands that start no worker or server, and import nothing from the folder."""
+
+    def ask(*argv: str, **env: str) -> Said:
+        own = {"QUORATE_CACHE": str(tmp_path / "cache"), "COLUMNS": "120", **env}
+        with patch.dict(os.environ, own), patch.object(sys, "argv", ["quorate", *argv]), contextlib.chdir(tmp_path):
+            done = CliRunner().invoke(click.Command("main", callback=app.main), catch_exceptions=False)
+        return Said(done.exit_code, done.stdout, done.stderr)
+
+    handler = signal.getsignal(signal.SIGTERM)
+    yield ask
+    signal.signal(signal.SIGTERM, handler)
+
+
 @pytest.fixture(scope="module")
 def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return paint(tmp_path_factory.mktemp("toy") / "images", per_class=5)
@@ -50,6 +72,7 @@ def file(images: Path, tmp_path: Path) -> Path:
         "model": {"backbone": {"name": "tests.support.toys:ToyBackbone"}},
         "method": {"name": "fedclip"},
         "rounds": {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2, "retries": 0},
+        "evaluate": {"alone": False},
     }
     path = tmp_path / "toy.yaml"
     path.write_text(yaml.safe_dump(document))

@@ -10,9 +10,9 @@ from quorate.infra.local.free_ports import free_port
 from quorate.infra.queues.bus import LONGEST_S
 from quorate.infra.queues.celery_bus import KILL_AFTER_S
 from tests.support.capabilities import needs_case
-from tests.support.command_line import Quorate, Said, file, images, quorate
+from tests.support.command_line import Quorate, Said, cli, file, images, quorate
 
-__all__ = ["file", "images", "quorate"]  # fixtures: commands in processes of their own
+__all__ = ["cli", "file", "images", "quorate"]
 
 LONG = "x" * 5000
 
@@ -58,8 +58,8 @@ def _one_line(said: Said, *codes: int) -> str:
     ],
     ids=lambda argv: ascii(" ".join(argv))[:40],
 )
-def test_whatever_is_typed_is_answered_in_one_line(quorate: Quorate, argv: list[str]) -> None:
-    _one_line(quorate(*argv))
+def test_whatever_is_typed_is_answered_in_one_line(cli: Quorate, argv: list[str]) -> None:
+    _one_line(cli(*argv))
 
 
 @pytest.mark.parametrize(
@@ -93,8 +93,8 @@ def test_whatever_is_typed_is_answered_in_one_line(quorate: Quorate, argv: list[
     ],
     ids=lambda text: ascii(text)[:40],
 )
-def test_whatever_is_set_is_answered_in_one_line(quorate: Quorate, file: Path, override: str) -> None:
-    _one_line(quorate("run", str(file), "--set", override))
+def test_whatever_is_set_is_answered_in_one_line(cli: Quorate, file: Path, override: str) -> None:
+    _one_line(cli("run", str(file), "--set", override))
 
 
 def _nobody(scheme: str, rest: str) -> str:
@@ -117,9 +117,9 @@ def test_an_s3_where_nobody_listens_is_one_line_without_the_key(quorate: Quorate
 
 
 @pytest.mark.parametrize("variable", ["QUORATE_BLOBS", "QUORATE_STATE"])
-def test_a_folder_that_cannot_be_is_one_line(quorate: Quorate, file: Path, variable: str) -> None:
+def test_a_folder_that_cannot_be_is_one_line(cli: Quorate, file: Path, variable: str) -> None:
     (file.parent / "taken").write_text("a file where a folder should be")
-    line = _one_line(quorate("run", str(file), "--json", **{variable: "file:taken/inside"}), 1, 2)
+    line = _one_line(cli("run", str(file), "--json", **{variable: "file:taken/inside"}), 1, 2)
     assert "taken" in line or "Not a directory" in line
 
 
@@ -131,28 +131,26 @@ def test_a_site_file_that_is_wrong_is_one_line(quorate: Quorate, tmp_path: Path)
 
 
 @needs_case
-def test_two_classes_of_one_name_are_told_before_anything_runs(quorate: Quorate, file: Path, images: Path) -> None:
+def test_two_classes_of_one_name_are_told_before_anything_runs(cli: Quorate, file: Path, images: Path) -> None:
     copy = file.parent / "copy"
     shutil.copytree(images, copy)
     (copy / "flat" / "blue").rename(copy / "flat" / "Blue")
-    line = _one_line(quorate("run", str(file), "--set", f"data.params.root={copy}"))
+    line = _one_line(cli("run", str(file), "--set", f"data.params.root={copy}"))
     assert "'Blue' and 'blue' differ in case" in line
 
 
-def test_one_class_is_told_before_anything_runs(quorate: Quorate, file: Path, images: Path) -> None:
+def test_one_class_is_told_before_anything_runs(cli: Quorate, file: Path, images: Path) -> None:
     copy = file.parent / "copy"
     shutil.copytree(images, copy, ignore=shutil.ignore_patterns("blue", "green"))
-    assert "a classifier needs at least two" in _one_line(
-        quorate("run", str(file), "--set", f"data.params.root={copy}")
-    )
+    assert "a classifier needs at least two" in _one_line(cli("run", str(file), "--set", f"data.params.root={copy}"))
 
 
 @pytest.mark.parametrize("key", ["start_s", "rounds.deadline_s"])
-def test_a_deadline_beyond_the_brokers_is_told_before_anything_is_sent(quorate: Quorate, file: Path, key: str) -> None:
+def test_a_deadline_beyond_the_brokers_is_told_before_anything_is_sent(cli: Quorate, file: Path, key: str) -> None:
     url = _nobody("redis://", "/0")
     env = {"QUORATE_STATE": url, "QUORATE_BUS": url}
-    line = _one_line(quorate("check", str(file), "--set", f"{key}=21001", **env), 2)
+    line = _one_line(cli("check", str(file), "--set", f"{key}=21001", **env), 2)
     assert f"{key} is 21001 s, longer than a broker waits" in line and "use 21000 or less" in line
-    assert quorate("check", str(file), "--set", f"{key}=21000", **env).code == 0
-    assert quorate("check", str(file), "--set", f"{key}=21001").code == 0, "in one process nothing ends it"
+    assert cli("check", str(file), "--set", f"{key}=21000", **env).code == 0
+    assert cli("check", str(file), "--set", f"{key}=21001").code == 0, "in one process nothing ends it"
     assert LONGEST_S + KILL_AFTER_S + 300 < VISIBILITY_S
