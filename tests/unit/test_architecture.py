@@ -106,20 +106,32 @@ def _sources() -> Sources:
 def _nodes(source: str) -> list[ast.stmt]:
     """The imports and functions of a module, which is all that the rules look at."""
     kinds = ast.Import | ast.ImportFrom | ast.FunctionDef | ast.AsyncFunctionDef
-    return [node for node in ast.walk(ast.parse(source)) if isinstance(node, kinds)]
+    return [node for node in _nested(ast.parse(source)) if isinstance(node, kinds)]
 
 
-def _imports(source: str) -> Iterator[tuple[str, bool]]:
+def _nested(node: ast.AST) -> Iterator[ast.AST]:
+    """The statements below a node, at any depth. Unlike `ast.walk`, it does not enter expressions."""
+    for block in ("body", "orelse", "finalbody", "handlers", "cases"):
+        for inner in getattr(node, block, ()):
+            if isinstance(inner, ast.stmt):
+                yield inner
+            yield from _nested(inner)
+
+
+@functools.cache
+def _imports(source: str) -> list[tuple[str, bool]]:
     """(imported dotted name, whether it is imported at import time) of a module; relative imports as they are."""
     functions = [range(f.lineno, f.end_lineno + 1) for f in _nodes(source) if isinstance(f, ast.FunctionDef)]
+    found = []
     for node in _nodes(source):
         is_at_top = not any(node.lineno in lines for lines in functions)
         if isinstance(node, ast.Import):
-            yield from ((alias.name.removeprefix("quorate."), is_at_top) for alias in node.names)
+            found += [(alias.name.removeprefix("quorate."), is_at_top) for alias in node.names]
         if isinstance(node, ast.ImportFrom):
             module = "." * node.level + (node.module or "").removeprefix("quorate.")
-            yield module, is_at_top
-            yield from ((f"{module}.{alias.name}".removeprefix("quorate."), is_at_top) for alias in node.names)
+            found.append((module, is_at_top))
+            found += [(f"{module}.{alias.name}".removeprefix("quorate."), is_at_top) for alias in node.names]
+    return found
 
 
 def leftwards(module: str, source: str) -> list[str]:
@@ -214,8 +226,7 @@ def short(module: str, source: str) -> list[str]:
 
 def _statements(function: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
     """The number of statements in a function, at any depth and without its docstring."""
-    body = function.body[1:] if ast.get_docstring(function) else function.body
-    return sum(isinstance(node, ast.stmt) for statement in body for node in ast.walk(statement))
+    return len(list(_nested(function))) - bool(ast.get_docstring(function))
 
 
 def synchronous(module: str, source: str) -> list[str]:
@@ -227,9 +238,8 @@ def synchronous(module: str, source: str) -> list[str]:
 
 def unreadable_is_not_absent(module: str, source: str) -> list[str]:
     """Methods of `Path` that hide errors. Use `infra.disk.file_status`, or `os.path` to ignore errors."""
-    calls = re.finditer(
-        r"(?<!job)(?<!self)(?<!entry)\.(exists|is_dir|is_file)\(\)|Path\.(exists|is_dir|is_file)", source
-    )
+    method = "(exists|is_dir|is_file)"
+    calls = re.finditer(rf"\.((?<!job\.)(?<!self\.)(?<!entry\.){method}\(\)|(?<=Path\.){method})", source)
     return [call[0] for call in calls]  # a job of the service and an entry of `os.scandir` are not paths
 
 
@@ -252,10 +262,16 @@ def single_writer(module: str, source: str) -> list[str]:
 def modes_plugged_in(module: str, source: str) -> list[str]:
     """Imports of a single mode, and the names of modes in the core."""
     package = "orchestrator.engine.modes"
-    modes = [name.rpartition(".")[2] for name in _sources() if name.startswith(f"{package}.")]
-    imports = [name for name, _ in _imports(source) if _within(name, tuple(f"{package}.{mode}" for mode in modes))]
+    modes = _modules_in(package)
+    homes = tuple(f"{package}.{mode}" for mode in modes)
+    imports = [name for name, _ in _imports(source) if _within(name, homes)]
     names = "|".join(name.replace("_", "_?") for name in (*modes, "joint_start"))
     return imports + (re.findall(names, source, re.IGNORECASE) if _within(module, (CORE,)) else [])
+
+
+@functools.cache
+def _modules_in(package: str) -> list[str]:
+    return [name.rpartition(".")[2] for name in _sources() if name.startswith(f"{package}.")]
 
 
 def values_not_wording(module: str, source: str) -> list[str]:
@@ -267,6 +283,7 @@ def values_not_wording(module: str, source: str) -> list[str]:
     return re.findall(reading, source, re.MULTILINE)
 
 
+@functools.cache
 def _within(module: str, homes: tuple[str, ...]) -> bool:
     return any(f"{module}.".startswith(f"{home}.") for home in homes)
 
@@ -336,6 +353,8 @@ def test_every_module_keeps_the_rule(rule: Rule) -> None:
         (short, "infra.object_store.blobs", "def f():\n" + "    a = 1\n" * 41),
         (short, "infra.object_store.blobs", "def f():\n    if a:\n        " + "a = 1; " * 40),
         (short, "infra.object_store.blobs", "class A:\n    async def f(self):\n" + "        a = 1\n" * 41),
+        (short, "infra.object_store.blobs", "def f():\n    try: pass\n    except A: " + "a = 1; " * 39),
+        (short, "infra.object_store.blobs", "def f():\n    match a:\n        case 1: " + "a = 1; " * 40),
         (synchronous, "infra.object_store.blobs", "async def f(): ..."),
         (unreadable_is_not_absent, "infra.object_store.blobs", "(root / key).exists()"),
         (unreadable_is_not_absent, "infra.object_store.blobs", "filter(Path.is_dir, owners)"),
@@ -427,7 +446,7 @@ def test_no_test_file_is_imported() -> None:
 
 
 def _test_modules(source: str) -> list[str]:
-    return re.findall(r"\btests(?:\.\w+)*\.test_\w+", source.replace(" import test_", ".test_"))
+    return re.findall(r"tests(?<!\wtests)(?:\.\w+)*\.test_\w+", source.replace(" import test_", ".test_"))
 
 
 def test_the_core_of_the_engine_loads_no_store_clock_journal_or_torch() -> None:
