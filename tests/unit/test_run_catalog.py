@@ -13,6 +13,7 @@ from quorate.cli import runs
 from quorate.infra.settings import Settings
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.reports import timeline_text
 from quorate.reports.run_catalog import RunCatalog
 from quorate.reports.timeline import TimelineBuilder
@@ -20,7 +21,7 @@ from quorate.schemas.errors import BlobError, BlobUnavailable, ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.timeline import RunTimeline
 from tests.support.catalog import archive
-from tests.support.crashes import operations
+from tests.support.crashes import counted_run
 from tests.support.embedded import Fuse, Killed, run, runtime
 from tests.support.small_runs import QUORUM, SLOW, small
 from tests.support.tiers import Sweep
@@ -44,19 +45,29 @@ def experiment(images: Path) -> Experiment:
 
 
 @pytest.fixture(scope="module")
-def two_runs(experiment: Experiment, tmp_path_factory: pytest.TempPathFactory) -> Path:
+def two_runs(experiment: Experiment, tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Outcome, int]:
+    """A folder with the runs `r` and `other`, and the outcome and the number of operations of `r`."""
     folder = tmp_path_factory.mktemp("two-runs")
-    for name in ("r", "other"):
-        run(experiment, folder, name=name)
-    return folder
+    counted = counted_run(experiment, folder)
+    run(experiment, folder, name="other")
+    return folder, *counted
+
+
+@pytest.fixture
+def outcome(two_runs: tuple[Path, Outcome, int], here: Path) -> Outcome:
+    """That of the finished run `r`, which is the only one in the store here."""
+    folder, outcome, _ = two_runs
+    shutil.copytree(folder / "blobs/runs/r", here / "blobs/runs/r")
+    return outcome
 
 
 def without_ends(timeline: RunTimeline) -> dict[str, object]:
     return timeline.model_dump(exclude={"report", "last", "open"})
 
 
-def test_a_finished_run_tells_the_same_from_its_folder_and_from_the_store(experiment: Experiment, here: Path) -> None:
-    outcome = run(experiment, here)
+def test_a_finished_run_tells_the_same_from_its_folder_and_from_the_store(
+    experiment: Experiment, outcome: Outcome, here: Path
+) -> None:
     from_store = archive(here).timeline("r")
     assert archive(here).events("r") == outcome.events
     run_folder.save(outcome, experiment)
@@ -73,10 +84,10 @@ def test_a_finished_run_tells_the_same_from_its_folder_and_from_the_store(experi
 
 
 def test_broken_off_anywhere_it_is_unfinished_and_its_rounds_are_those_of_the_whole_run(
-    experiment: Experiment, here: Path, sweep: Sweep
+    experiment: Experiment, two_runs: tuple[Path, Outcome, int], here: Path, sweep: Sweep
 ) -> None:
-    count = operations(experiment, here / "whole")
-    rounds = archive(here / "whole").timeline("r").rounds
+    whole, _, count = two_runs
+    rounds = archive(whole).timeline("r").rounds
     for place in sweep(range(3, count, max(1, count // 6))):
         root = here / f"killed-{place}"
         with contextlib.suppress(Killed):
@@ -90,9 +101,15 @@ def test_broken_off_anywhere_it_is_unfinished_and_its_rounds_are_those_of_the_wh
         assert (short.version, short.status) == (found.version, "unfinished")
 
 
-def test_of_a_run_that_goes_on_the_owner_is_known(experiment: Experiment, here: Path) -> None:
+def test_of_a_run_that_goes_on_the_owner_is_known_and_looking_changes_nothing(
+    experiment: Experiment, here: Path
+) -> None:
     with contextlib.suppress(Killed):
         run(experiment, here, fuse=Fuse(40))
+    before = {p: p.read_bytes() for p in here.rglob("*") if p.is_file()}
+    archive(here).timeline("r")
+    archive(here).summary("r")
+    assert {p: p.read_bytes() for p in here.rglob("*") if p.is_file()} == before
     state = runtime(here).state
     assert state.acquire("r", "host-7-ab", 5.0)
     for found in (archive(here).timeline("r"), archive(here).summary("r")):
@@ -104,15 +121,6 @@ def test_a_run_that_failed_elsewhere_says_why(images: Path, here: Path) -> None:
     run(small(images, rounds={**QUORUM, "versions": 4, "retries": 0}, simulate={"dropout": 0.999}), here)
     for found in (archive(here).timeline("r"), archive(here).summary("r")):
         assert (found.status, found.version) == ("failed", 0) and "floor" in found.reason
-
-
-def test_looking_changes_nothing(experiment: Experiment, here: Path) -> None:
-    with contextlib.suppress(Killed):
-        run(experiment, here, fuse=Fuse(40))
-    before = {p: p.read_bytes() for p in here.rglob("*") if p.is_file()}
-    archive(here).timeline("r")
-    archive(here).summary("r")
-    assert {p: p.read_bytes() for p in here.rglob("*") if p.is_file()} == before
 
 
 def test_a_failed_run_is_listed_with_its_name_and_told_with_the_round_that_failed(
@@ -131,12 +139,12 @@ def test_a_failed_run_is_listed_with_its_name_and_told_with_the_round_that_faile
     assert "(failed)" in capsys.readouterr().out
 
 
-def test_results_that_are_here_are_told_although_the_store_is_away(experiment: Experiment, here: Path) -> None:
+def test_results_that_are_here_are_told_although_the_store_is_away(experiment: Experiment, outcome: Outcome) -> None:
     away = {"blobs": "http://127.0.0.1:1/bucket", "s3_access_key": "a", "s3_secret_key": "b"}
     elsewhere = RunCatalog(Settings.model_validate(away))
     with pytest.raises(BlobUnavailable):
         elsewhere.names()
-    run_folder.save(run(experiment, here), experiment)
+    run_folder.save(outcome, experiment)
     assert elsewhere.names() == ["r"] and "QUORATE_BLOBS" in elsewhere.problem
     assert RunCatalog(Settings.model_validate(away)).timeline("r").status == "finished"
 
@@ -144,9 +152,9 @@ def test_results_that_are_here_are_told_although_the_store_is_away(experiment: E
 @pytest.mark.parametrize("damage", [b"", b"{", b"[" * 100_000, b'{"run": "r", "status": "odd"}'])
 @pytest.mark.parametrize("key", ["final.json", "versions/00000004.json"])
 def test_what_is_damaged_is_one_error_and_hides_no_other_run(
-    two_runs: Path, here: Path, key: str, damage: bytes, capsys: pytest.CaptureFixture[str]
+    two_runs: tuple[Path, Outcome, int], here: Path, key: str, damage: bytes, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    shutil.copytree(two_runs, here, dirs_exist_ok=True)
+    shutil.copytree(two_runs[0] / "blobs", here / "blobs")
     (here / "blobs" / "runs" / "r" / key).write_bytes(damage)
     with pytest.raises(BlobError, match=r"cannot be read|is not a commit"):
         archive(here).timeline("r")
@@ -155,15 +163,17 @@ def test_what_is_damaged_is_one_error_and_hides_no_other_run(
     assert "r: runs/r/" in capsys.readouterr().err
 
 
-def test_a_folder_of_an_impossible_name_is_nobody_s_run(experiment: Experiment, here: Path) -> None:
-    kept = run_folder.save(run(experiment, here), experiment)
+def test_a_folder_of_an_impossible_name_is_nobody_s_run(experiment: Experiment, outcome: Outcome, here: Path) -> None:
+    kept = run_folder.save(outcome, experiment)
     kept.rename(kept.with_name("r (old)"))
     assert archive(here).names() == ["r"], "the one in the store"
 
 
 @pytest.mark.parametrize("name", ["../x", "", "x" * 100_000])
-def test_a_journal_that_names_nobody_who_can_be_is_one_line(experiment: Experiment, here: Path, name: str) -> None:
-    kept = run_folder.save(run(experiment, here), experiment) / "journal.jsonl"
+def test_a_journal_that_names_nobody_who_can_be_is_one_line(
+    experiment: Experiment, outcome: Outcome, here: Path, name: str
+) -> None:
+    kept = run_folder.save(outcome, experiment) / "journal.jsonl"
     first, *rest = (line for line in kept.read_text().splitlines() if '"event":"asked"' in line)
     kept.write_text(kept.read_text().replace(first, json.dumps(json.loads(first) | {"client": name})))
     with pytest.raises(ConfigError, match="the journal of r is inconsistent") as refused:
@@ -171,8 +181,8 @@ def test_a_journal_that_names_nobody_who_can_be_is_one_line(experiment: Experime
     assert rest and "\n" not in str(refused.value) and len(str(refused.value)) < 500
 
 
-def test_events_with_odd_facts_are_passed_over(experiment: Experiment, here: Path) -> None:
-    whole = run(experiment, here).events
+def test_events_with_odd_facts_are_passed_over(outcome: Outcome) -> None:
+    whole = outcome.events
     for kind in {e.event for e in whole}:
         for facts in ({}, {"clients": 5}, {"experiment": []}, {"updates": [[1]], "without": None}):
             odd = [e.model_copy(update={"facts": facts}) if e.event == kind else e for e in whole]
