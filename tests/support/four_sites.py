@@ -7,7 +7,7 @@ from quorate.api.functions import read
 from quorate.learning.method import Method, Update
 from quorate.learning.readout import Cosine
 from quorate.schemas.base import Frozen
-from tests.support.hospitals import BACKBONE, SITES, Federation
+from tests.support.hospitals import BACKBONE, JOINT_ONLY, SITES, Federation
 from tests.support.toys import paint
 
 FOUR = (*SITES, "west")
@@ -35,7 +35,7 @@ class Halfway(Method):
 
 def joint(**changes):
     document = {"sites": FOUR, "model": BACKBONE, "method": HALFWAY, "use_all_labels": False}
-    return read(document | {"evaluate": {"alone": False, "every": 0}} | changes, "r", {})
+    return read(document | {"evaluate": JOINT_ONLY | {"every": 0}} | changes, "r", {})
 
 
 def four(root, images, **more):

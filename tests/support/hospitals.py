@@ -1,4 +1,4 @@
-"""Sites with real workers behind queues, in virtual time. They go away for hours, refuse, and wait for approvals."""
+"""Sites with workers behind queues, in virtual time. They go away for hours, refuse, and wait for approvals."""
 
 import contextlib
 from collections import defaultdict
@@ -28,16 +28,24 @@ from tests.support.crashes import NEVER, places
 from tests.support.embedded import Fuse, Fused, Killed, ignore
 from tests.support.policies import site_data
 from tests.support.run_audit import whole
+from tests.support.scripted_worker import ScriptedWorker
 from tests.support.tiers import Sweep
 from tests.support.toys import paint
 
 SITES = ("east", "north", "south")
 BACKBONE = "tests.support.toys:ToyBackbone"
 PLUGINS = (BACKBONE,)
+JOINT_ONLY = {"alone": False, "personal": False}
+"""For `evaluate`: the sites fit no models of their own, which takes longer than a short run."""
 NIGHT_S = 8 * 3600.0
 ALL_THREE = {"versions": 3, "in_flight": 3, "quorum": 3, "floor": 3}
 REFUSES = {"code": "client", "refused": True, "message": "the policy allows only ridge"}
 PENDING = {"code": "client", "refused": True, "pending": True, "message": "the owner has not approved it yet"}
+
+
+def wake_seldom(monkeypatch: Any) -> None:
+    """Before version 0 the loop wakes every second, so a night would take 28,800 turns."""
+    monkeypatch.setattr("quorate.orchestrator.engine.effects.inbox.RENEW_EVERY_S", 30.0)
 
 
 def painted(root: Path) -> Path:
@@ -49,6 +57,11 @@ def federated(rounds: dict[str, Any] | None = None, **changes: Any) -> Experimen
     """`logistic` at three sites, all of which each round needs."""
     document = {"sites": SITES, "model": BACKBONE, "method": "logistic", "evaluate": {"every": 1}}
     return read(document | {"rounds": ALL_THREE | (rounds or {})} | changes, "r", {})
+
+
+def joint_only(rounds: dict[str, Any] | None = None, **changes: Any) -> Experiment:
+    """`federated` without own and personal models."""
+    return federated(rounds, **changes | {"evaluate": JOINT_ONLY | changes.get("evaluate", {"every": 1})})
 
 
 @dataclass
@@ -68,7 +81,8 @@ class Federation:
     """What outlives a loop. queues: tasks, and when their grants expire. done: tasks that workers have executed.
 
     seconds: how long each task takes at a slow site, whose worker holds its claim. busy_until: of its current task.
-    settings: more keys of each site's site.yaml.
+    settings: more keys of each site's site.yaml. is_scripted: the sites have scripted workers in place of real ones.
+    cache: of the workers. Tests that do not count encoded images can share one.
     """
 
     root: Path
@@ -82,6 +96,8 @@ class Federation:
     partition: dict[str, Any] | None = None
     plugins: tuple[str, ...] = ()
     settings: dict[str, dict[str, Any]] = field(default_factory=dict)
+    is_scripted: bool = False
+    cache: Path | None = None
 
     def run(
         self,
@@ -122,6 +138,11 @@ class Federation:
         return Runtime(blobs, bus.state, stream, bus, key_holder=f"file:{self.root}/key-holder")
 
 
+def scripted(root: Path, images: Path, troubles: Iterable[Trouble] = (), **more: Any) -> Federation:
+    """For a test that reads only what the engine does."""
+    return Federation(root, images, troubles, is_scripted=True, **more)
+
+
 class Bus:
     """The sites work off their queues whenever the loop reads its stream."""
 
@@ -131,7 +152,7 @@ class Bus:
         self.stream, self.state = FileStream(root / "state", self.clock), FileState(root / "state")
         self.blobs = FileBlobs(root / "blobs")
         self.lifetimes: dict[str, float] = {}
-        self.workers: dict[str, Worker] = {}
+        self.workers: dict[str, Worker | ScriptedWorker] = {}
         owner, claims = self.state.owner, set(map(claim_name, federation.seconds))
         self.state.owner = lambda name: ("a worker", None) if name in claims else owner(name)
 
@@ -176,16 +197,20 @@ class Bus:
             self.federation.done.append((site, task))
             self._worker(site).handle(task.model_dump_json())
 
-    def _worker(self, name: str) -> Worker:
+    def _worker(self, name: str) -> Worker | ScriptedWorker:
         if name not in self.workers:
             root = self.federation.root
             data = Data(params={"root": str(self.federation.images / name)}, partition=self.federation.partition)
             own = {"data": data, "private": root / name, "plugins": (*PLUGINS, *self.federation.plugins)}
             site = Site(name, site_data(**own | self.federation.settings.get(name, {})))
-            self.workers[name] = Worker(
-                name=name, stream=self.stream, state=self.state, cache=root / "cache", site=site
-            )
+            self.workers[name] = self._worker_of(site)
         return self.workers[name]
+
+    def _worker_of(self, site: Site) -> Worker | ScriptedWorker:
+        if self.federation.is_scripted:
+            return ScriptedWorker(site, len(list((self.federation.images / site.name).glob("*/*"))), self.stream)
+        cache = self.federation.cache or self.federation.root / "cache"
+        return Worker(name=site.name, stream=self.stream, state=self.state, cache=cache, site=site)
 
     def backlog(self, site: str) -> int:
         return len(self.federation.queues[site])
