@@ -9,13 +9,13 @@ from quorate.orchestrator.engine.core.site_status import GONE_S, RETURN_S, RETUR
 from quorate.schemas.causes import Stop
 from quorate.schemas.run_records import OpenTask
 from quorate.workers.execution.site import CLAIM_S
-from tests.support.four_sites import NARROW, four, images, joint, sites
+from tests.support.four_sites import NARROW, four, images, joint
 from tests.support.hospitals import Trouble, assert_sites_survive_crashes
 from tests.support.observing import observe, state_at_sites
 from tests.support.small_runs import events
 from tests.support.states import set_site
 
-__all__ = ["images", "sites"]
+__all__ = ["images"]
 
 DEADLINE_S = 60
 IN_TIME_S = RETURN_S - 2
@@ -28,6 +28,11 @@ RUNS = {
 TIMED = dict.fromkeys(("east", "north", "west"), 2.0)
 """With such tasks, the run notices that south is offline before it reaches the versions that it keeps for south."""
 NAMES = [pytest.param(name, marks=[pytest.mark.slow] * ("masked" in name)) for name in RUNS]
+
+
+@pytest.fixture
+def sites(images, tmp_path):
+    return four(tmp_path, images, is_scripted=True)
 
 
 def away(sites, seconds, changes, kind="train", base=1):
@@ -49,6 +54,7 @@ def test_the_others_deliver_a_model_at_once_and_end_when_it_has_not_returned(nam
 
 @pytest.mark.parametrize("name", NAMES)
 def test_a_site_that_returns_in_time_trains_and_is_scored(name, sites):
+    sites.is_scripted = name != "masked fedclip"  # a real worker finds its share of the running sum again
     sites.seconds = TIMED if name == "fixed versions" else {}
     outcome, seen = away(sites, IN_TIME_S, RUNS[name])
     report, delivered = outcome.report, events(seen, "delivered")[0]
@@ -105,7 +111,7 @@ def test_finish_ends_the_hold(sites):
 @pytest.mark.slow
 def test_a_run_on_hold_survives_crashes(images, tmp_path, sweep):
     def prepare(root):
-        return four(root, images, troubles=[Trouble("south", "train", 1, IN_TIME_S)])
+        return four(root, images, troubles=[Trouble("south", "train", 1, IN_TIME_S)], is_scripted=True)
 
     assert_sites_survive_crashes(prepare, joint(**FIXED, secure_aggregation=True), tmp_path, sweep)
 

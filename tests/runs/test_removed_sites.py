@@ -29,6 +29,11 @@ NOTICE_S = 3
 """The loop looks once a second."""
 
 
+@pytest.fixture(autouse=True)
+def _scripted(ticking):
+    ticking.is_scripted = True
+
+
 def experiment(**changes):
     """A pause that no removal ends would make the test fail after ten minutes of its clock, and not after a week."""
     return joint(**{"rounds": ROUNDS, "pause_s": 600} | changes)

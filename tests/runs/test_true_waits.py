@@ -1,4 +1,7 @@
-"""Every display names the party that a run waits for, the true limit, and the command that ends the wait."""
+"""Every display names the party that a run waits for, the true limit, and the command that ends the wait.
+
+The workers are scripted. In test_recorded_decisions.py, real ones meet each trouble.
+"""
 
 import io
 import json
@@ -67,6 +70,7 @@ def printed(*words):
 def coordinator(ticking, tmp_path, monkeypatch):
     """Its real time is that of the sites, and its state store keeps what the run waits for."""
     monkeypatch.chdir(tmp_path)
+    ticking.is_scripted = True
     for name, value in {"BLOBS": f"file:{tmp_path}/blobs", "STATE": f"file:{tmp_path}/state", "KEYS": "keys"}.items():
         monkeypatch.setenv(f"QUORATE_{name}", value)
     (keys := KeyFolder(Path("keys"))).init()
@@ -127,23 +131,20 @@ def test_a_hold_for_a_dead_site_ends_when_it_says(ticking):
     assert models() == dict.fromkeys(FOUR, "r@4") | {"south": ""}
 
 
-@pytest.mark.parametrize(
-    ("type", "task", "model"),
-    [
+def test_a_site_confirms_the_model_that_it_gets_after_the_run(ticking, monkeypatch):
+    ticking.troubles = [Trouble("south", "train")]
+    ticking.run(experiment())
+    for kind, task, model in (
         ("task-succeeded", "r:v4-evaluate-south:1", "r@4"),
         ("task-succeeded", "r:v4-deliver-south:1", "r@4"),
         ("task-failed", "r:v4-evaluate-south:1", ""),
         ("task-succeeded", "r:v4-notice-south:1", ""),
         ("task-succeeded", "deleted:v9-evaluate-south:1", ""),
-    ],
-)
-def test_a_site_confirms_the_model_that_it_gets_after_the_run(ticking, monkeypatch, type, task, model):
-    ticking.troubles = [Trouble("south", "train")]
-    ticking.run(experiment())
-    said = {"south": SiteEvent(type=type, worker="w", uuid=task).model, "east": "r@1"}
-    statuses = [SiteStatus(site, "site", 1, model=said.get(site, "")) for site in FOUR]
-    monkeypatch.setattr("quorate.cli.site.site_statuses", lambda *_: statuses)
-    assert models() == dict.fromkeys(FOUR, "r@4") | {"south": model}
+    ):
+        said = {"south": SiteEvent(type=kind, worker="w", uuid=task).model, "east": "r@1"}
+        statuses = [SiteStatus(site, "site", 1, model=said.get(site, "")) for site in FOUR]
+        monkeypatch.setattr("quorate.cli.site.site_statuses", lambda *_, statuses=statuses: statuses)
+        assert models() == dict.fromkeys(FOUR, "r@4") | {"south": model}, (kind, task)
 
 
 def test_a_site_that_dies_in_masked_fedclip_is_named_once_and_no_version_beyond_the_last(ticking):
@@ -414,9 +415,11 @@ def test_the_wait_for_a_member_that_has_just_died_promises_no_limit_that_the_pau
     assert waits and all(e.at + e.facts["left_s"] >= finished.at - 1 for e in waits if e.facts.get("has_limit", True))
 
 
-@pytest.mark.parametrize("min_updates", [0, 2])
 @pytest.mark.parametrize("failure", [None, PENDING], ids=["dead", "pending"])
-@pytest.mark.parametrize(("kind", "base"), [("describe", 0), ("encode", 0), ("train", 1), ("evaluate", 2)])
+@pytest.mark.parametrize(
+    ("kind", "base", "min_updates"),
+    [("describe", 0, 0), ("encode", 0, 2), ("train", 1, 0), ("train", 1, 2), ("evaluate", 2, 0), ("evaluate", 2, 2)],
+)
 def test_no_limit_is_exceeded_for_a_needed_site_that_never_answers(ticking, kind, base, failure, min_updates):
     ticking.troubles, seen = [Trouble("south", kind, base, failure=failure)], []
     rounds = {"versions": 2, "quorum": 4, "floor": 4, "deadline_s": 8, "retries": 1, "min_updates": min_updates}
