@@ -3,7 +3,7 @@
 Every simulated run draws new features, and trains `logistic` and the owners' own and personal models again.
 
 The intervals are cautious here. Their doubled variance is needed if two models err independently:
-tests/unit/test_verdict_statistics.py has a case in which the usual variance gives more than 5 % false claims.
+tests/integration/test_verdict_statistics.py has a case in which the usual variance gives more than 5 % false claims.
 """
 
 from collections.abc import Iterator

@@ -9,7 +9,7 @@ simulation  delays and absences of simulated owners
 
 The loop never loads a backbone and never reads images: what needs either goes to a worker as a task.
 
-It may import `workers` only where tests/unit/test_architecture.py lists it, and all layers below that.
+It may import `workers` only where tests/project/test_architecture.py lists it, and all layers below that.
 """
 
 from quorate.infra import telemetry

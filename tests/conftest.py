@@ -20,6 +20,7 @@ pytest_plugins = [
     "tests.support.isolation",
     "tests.support.snapshots",
     "tests.support.tiers",
+    "tests.support.run_budget",
     "tests.support.changed_first",
     "tests.support.time_limit",
     "tests.support.fixed_inputs",

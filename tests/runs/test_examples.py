@@ -25,7 +25,7 @@ PAGES = sorted({*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("expe
 FIRST_PAGES = ("README.md", "first-steps.md")
 WITHOUT_BASELINE = ("add-data.md", "first_steps.ipynb", "predict.md", "python.md")
 """Their examples read nothing of the models that each owner fits alone, which take half of a short run."""
-NO_PROGRAMS = ("", "text", "csv", "json", "yaml")  # tests/unit/test_docs.py checks the YAML
+NO_PROGRAMS = ("", "text", "csv", "json", "yaml")  # tests/project/test_docs.py checks the YAML
 
 
 class Block(NamedTuple):

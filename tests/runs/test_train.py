@@ -1,4 +1,4 @@
-"""Whole runs of `quorate.train`. tests/unit/test_dataset_copy.py has the forms of data, and the mistakes."""
+"""Whole runs of `quorate.train`. tests/integration/test_dataset_copy.py has the forms of data, and the mistakes."""
 
 import shutil
 from pathlib import Path

@@ -1,7 +1,7 @@
 """A CUDA GPU for machines without one: the CPU computes, and what a GPU would refuse is an error.
 
 A mark on a tensor's storage says that it is on the GPU. Only calls from Python are seen, so kernels, their rounding,
-bf16 and the memory inside a call need a card (tests/unit/test_on_a_gpu.py).
+bf16 and the memory inside a call need a card (tests/integration/test_on_a_gpu.py).
 """
 
 import weakref

@@ -25,7 +25,7 @@ from tests.support.exact_method import Exact
 
 MINIMAL = "name: demo\ndata: {name: shapes}\nmethod: {name: fedclip}\n"
 EIGHT_OWNERS = MINIMAL.replace("shapes", "shapes, partition: {name: iid, params: {clients: 8}}")
-HERE = "tests.unit.test_plan"
+HERE = "tests.integration.test_plan"
 
 
 class Unsummable(Exact):

@@ -13,9 +13,10 @@ from quorate.schemas.disclosure import MATRICES, TRAINING, Kind
 from quorate.workers.governance import _exposure
 from quorate.workers.governance.approvals import Approvals, experiment_hash
 from tests.support.site_federation import command, site_in
+from tests.support.sources import ROOT
 from tests.support.toys import experiment
 
-PAGE = Path(__file__).parents[2] / "docs/privacy.md"
+PAGE = ROOT / "docs/privacy.md"
 TRUTHS = ("its label", "this site has 18 training images", "masks do not prevent", "privacy per image or patient")
 
 

@@ -63,10 +63,3 @@ def test_make_install_removes_the_old_import_hook_first(tmp_path: Path) -> None:
 
 def test_make_servers_answers_even_if_nothing_is_missing(tmp_path: Path) -> None:
     assert commands(tmp_path, "servers").splitlines()[-1] == 'echo "a broker and an S3 server are installed"'
-
-
-def test_slow_adds_the_slow_tier_to_make_test(tmp_path: Path) -> None:
-    fast, both, tiers = (
-        commands(tmp_path, *words).rpartition(" -m ")[2] for words in (["test"], ["test", "SLOW=1"], ["test-tiers"])
-    )
-    assert "not slow" in fast and "slow" not in both and both == tiers

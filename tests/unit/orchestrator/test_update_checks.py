@@ -470,7 +470,7 @@ VICTIMS = (
 def test_a_worker_cannot_have_anything_deleted_that_was_not_its_to_write(
     tmp_path: Path, victim: str, name: str, client: str
 ) -> None:
-    setup = _setup(tmp_path, codec={"name": "tests.unit.test_update_checks:Stubborn"})
+    setup = _setup(tmp_path, codec={"name": f"{__name__}:Stubborn"})
     mine = _refs(setup.blobs, client)
     mine[name] = BlobRef(key=victim, sha256="0" * 64, size=1)
     setup.hand_in(ClientResult(client=client, weight=1.0, **mine))  # type: ignore[arg-type]
@@ -556,7 +556,7 @@ def test_an_update_is_read_again_when_it_was_not_kept_in_memory(tmp_path: Path) 
 
 
 def test_the_stubborn_codec_is_a_plugin() -> None:
-    assert isinstance(load("quorate.learning.codecs", Choice(name="tests.unit.test_update_checks:Stubborn")), Stubborn)
+    assert isinstance(load("quorate.learning.codecs", Choice(name=f"{__name__}:Stubborn")), Stubborn)
 
 
 def test_no_more_updates_are_kept_in_memory_than_the_budget_allows(

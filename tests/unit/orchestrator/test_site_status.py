@@ -2,7 +2,6 @@
 
 import re
 from math import inf
-from pathlib import Path
 from typing import get_args
 
 import pytest
@@ -22,6 +21,7 @@ from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import OpenTask
 from quorate.workers.execution.site import RENEW_S
 from tests.support.four_sites import joint
+from tests.support.sources import ROOT
 from tests.support.states import (
     applied,
     ask,
@@ -29,7 +29,7 @@ from tests.support.states import (
     state_of,
 )
 
-MANUAL = Path(__file__).parents[2] / "docs/reference/rounds.md"
+MANUAL = ROOT / "docs/reference/rounds.md"
 PLAN = plan(joint())
 ROUNDS = Rounds(versions=4, min_updates=2)
 JOINS_BY = max(ROUNDS.unattended_s, START_S)

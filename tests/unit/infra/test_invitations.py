@@ -20,6 +20,7 @@ from quorate.infra.sites.certificates import check_certificate, own_certificate,
 from quorate.infra.sites.events import SiteEvent, read_event
 from quorate.infra.sites.invitation import read_invitation
 from quorate.schemas.errors import ConfigError
+from tests.support.sources import ROOT
 
 URL = "redis://127.0.0.1:1/0"
 
@@ -209,9 +210,7 @@ def test_an_event_keeps_only_known_fields_as_plain_text() -> None:
         assert read_event({"event": json.dumps(celery | wrong)}) is None
 
 
-@pytest.mark.parametrize(
-    "unit", sorted((Path(__file__).parents[2] / "infra/deploy").glob("*.service")), ids=lambda p: p.stem
-)
+@pytest.mark.parametrize("unit", sorted((ROOT / "infra/deploy").glob("*.service")), ids=lambda p: p.stem)
 def test_a_systemd_unit_runs_a_valid_command_without_root(unit: Path) -> None:
     parser = configparser.ConfigParser()
     parser.read(unit)

@@ -24,8 +24,9 @@ from quorate.infra.state_store import redis_state
 from quorate.schemas.errors import ConfigError, DataError, StoreUnavailable
 from quorate.workers.execution.site import check_site
 from tests.support.own_certificate import issue
+from tests.support.sources import ROOT
 
-UNITS = Path(__file__).parents[2] / "infra/deploy"
+UNITS = ROOT / "infra/deploy"
 URL = "redis://127.0.0.1:1/0"
 
 

@@ -6,7 +6,6 @@ import inspect
 import re
 import sys
 import types
-from pathlib import Path
 
 import pytest
 
@@ -22,7 +21,7 @@ from quorate.schemas.errors import PluginError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.method_profile import MethodProfile, profile_of
 from quorate.schemas.rounds import LONGEST_TASK_S
-from tests.support.sources import product_files
+from tests.support.sources import ROOT, product_files
 
 PACKAGE = "quorate.learning.methods"
 METHODS = names(PACKAGE)
@@ -78,7 +77,7 @@ def test_an_edit_counts_at_once_before_the_import_and_then_from_the_reload_on(ou
 
 
 def test_the_profile_in_the_manual_sets_the_versions_and_keeps_the_rank(outside, tmp_path):
-    page = (Path(__file__).parents[2] / "docs/methods.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/methods.md").read_text(encoding="utf-8")
     (tmp_path / "profiled/own.py").write_text(page.partition("low_rank.py -->\n```python")[2].partition("```")[0])
     name = "profiled.own:LowRank"
     document = Document({"name": "r", "sites": ["a"], "method": name})

@@ -139,7 +139,7 @@ UNUSABLE: dict[str, tuple[Any, str]] = {
         {"state_dict": {"logit_scale": torch.ones(())}, "args": argparse.Namespace(lr=1)},
         r"hold Python objects (argparse.Namespace)",
     ),
-    "model": (Model(2, 2), "hold Python objects (tests.unit.test_weights.Model)"),
+    "model": (Model(2, 2), "hold Python objects (tests.unit.models.test_weights.Model)"),
     "two": ({key: {"logit_scale": torch.ones(())} for key in ("model", "ema")}, "several CLIPs (model., ema.)"),
     "resnet": ({"fc.weight": torch.zeros(2)}, "no CLIP, because there is no logit_scale among 1 tensors"),
     "list": ([torch.zeros(2)], "no CLIP"),

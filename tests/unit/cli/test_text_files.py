@@ -12,9 +12,8 @@ import pytest
 
 from quorate.cli.app import program
 from quorate.infra.disk.files import write_whole
-from tests.support.sources import product_files
+from tests.support.sources import ROOT, product_files
 
-ROOT = Path(__file__).parents[2]
 FILES = [*product_files().values(), *ROOT.glob("benchmarks/**/*.py"), *ROOT.glob("scripts/**/*.py")]
 TEXT = ("read_text", "write_text")
 OPENS = {"open": (1, "r"), "fdopen": (1, "r"), "NamedTemporaryFile": (0, "w+b"), "TemporaryFile": (0, "w+b")}
