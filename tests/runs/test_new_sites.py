@@ -4,11 +4,20 @@ import pytest
 
 from quorate.api.functions import read
 from quorate.schemas.errors import ConfigError
-from tests.support.hospitals import BACKBONE, SITES, Federation, assert_sites_survive_crashes, federated, painted
+from tests.support.hospitals import (
+    BACKBONE,
+    JOINT_ONLY,
+    SITES,
+    Federation,
+    assert_sites_survive_crashes,
+    joint_only,
+    painted,
+    scripted,
+)
 from tests.support.small_runs import events
 
 FOUR = (*SITES, "west")
-ALL_VERSIONS = {"rounds": {"tolerance": None, "keep_sums": True}, "evaluate": {"every": 0}}
+ALL_VERSIONS = {"rounds": {"tolerance": None, "keep_sums": True}}
 
 
 @pytest.fixture(scope="module")
@@ -18,14 +27,13 @@ def images(tmp_path_factory):
 
 def recommended(sites, versions=4, **changes):
     """`logistic` with the counts that follow from the number of sites."""
-    return read(
-        {"sites": sites, "model": BACKBONE, "method": "logistic", **changes}, "r", {"rounds": {"versions": versions}}
-    )
+    document = {"sites": sites, "model": BACKBONE, "method": "logistic", "evaluate": JOINT_ONLY | {"every": 0}}
+    return read(document | changes, "r", {"rounds": {"versions": versions}})
 
 
 @pytest.mark.slow
 def test_logistic_learns_from_a_site_that_joins(images, tmp_path):
-    sites = Federation(tmp_path / "grown", images)
+    sites = scripted(tmp_path / "grown", images)
     sites.stop_at(recommended(SITES, 30, **ALL_VERSIONS), 2)
     outcome = sites.run(recommended(FOUR, 30, **ALL_VERSIONS))
     assert [(e.event, e.version) for e in events(outcome.events, "invited", "joined")] == [
@@ -33,7 +41,7 @@ def test_logistic_learns_from_a_site_that_joins(images, tmp_path):
         ("joined", 2),
     ]
     assert outcome.report.ledger["west"].accepted == 28 and outcome.report.accuracy.final["west"] is not None
-    from_start = Federation(tmp_path / "whole", images).run(recommended(FOUR, 30, **ALL_VERSIONS))
+    from_start = scripted(tmp_path / "whole", images).run(recommended(FOUR, 30, **ALL_VERSIONS))
     found, expected = (o.tensors["all"]["solver.candidates"] for o in (outcome, from_start))
     assert (found - expected).norm() < 0.02 * expected.norm(), "both approach the regression on all images"
 
@@ -48,19 +56,21 @@ def test_a_finished_run_needs_more_versions_for_it(images, tmp_path):
 
 
 def test_masks_say_what_they_do_not_allow(images, tmp_path):
-    sites = Federation(tmp_path / "logistic", images)
+    sites = scripted(tmp_path / "logistic", images)
     sites.stop_at(recommended(SITES, secure_aggregation=True), 1)
     with pytest.raises(ConfigError, match="west cannot join run r: with masks, logistic takes no site after version 1"):
         sites.run(recommended(FOUR, secure_aggregation=True))
-    sites, masked = Federation(tmp_path / "fedavg", images), {"method": "fedavg", "secure_aggregation": True}
-    sites.stop_at(federated(**masked), 1)
+    sites, masked = scripted(tmp_path / "fedavg", images), {"method": "fedavg", "secure_aggregation": True}
+    sites.stop_at(joint_only(**masked), 1)
     with pytest.raises(ConfigError, match=r"rests on rounds.floor \(keep it at 3\)"):
-        sites.run(federated({"in_flight": 4, "quorum": 4, "floor": 4}, sites=FOUR, **masked))
-    assert sites.run(federated({"in_flight": 4, "quorum": 4}, sites=FOUR, **masked)).report.ledger["west"].accepted == 2
+        sites.run(joint_only({"in_flight": 4, "quorum": 4, "floor": 4}, sites=FOUR, **masked))
+    assert (
+        sites.run(joint_only({"in_flight": 4, "quorum": 4}, sites=FOUR, **masked)).report.ledger["west"].accepted == 2
+    )
 
 
 def test_a_site_cannot_be_replaced(images, tmp_path):
-    sites = Federation(tmp_path, images)
+    sites = scripted(tmp_path, images)
     sites.stop_at(recommended(SITES), 1)
     with pytest.raises(ConfigError, match=r"exists with another experiment, which differs in sites \("):
         sites.run(recommended(FOUR[1:]))
@@ -78,7 +88,7 @@ def test_a_site_with_another_class_is_told_so(tmp_path):
 
 def test_an_invitation_survives_crashes(images, tmp_path, sweep):
     def prepare(root):
-        sites = Federation(root, images)
+        sites = scripted(root, images)
         sites.stop_at(recommended(SITES, 3), 1)
         return sites
 

@@ -25,7 +25,7 @@ from quorate.schemas.messages import Description, Manifest
 from quorate.schemas.protocol import WIRE
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.ledger import Ledger
-from tests.support.hospitals import Federation, Trouble, federated, painted
+from tests.support.hospitals import Federation, Trouble, joint_only, painted, scripted
 from tests.support.messages import MANIFEST
 from tests.support.site_federation import command, site_in
 from tests.support.small_runs import events
@@ -62,19 +62,19 @@ def test_a_worker_refuses_a_task_in_the_protocol_of_its_sender(tmp_path, wire, o
 
 @pytest.mark.parametrize(("failure", "older"), [(OF_PROTOCOL_1, "the worker"), (OF_A_HIGHER_ONE, "the coordinator")])
 def test_a_run_that_needs_such_a_site_fails_without_waiting(images, tmp_path, failure, older):
-    report = Federation(tmp_path, images, [Trouble("south", "describe", 0, inf, failure)]).run(federated()).report
+    report = scripted(tmp_path, images, [Trouble("south", "describe", 0, inf, failure)]).run(joint_only()).report
     assert (report.status, report.virtual_seconds) == ("failed", 0)
     assert "south" in report.reason and f"upgrade {older}" in report.reason
 
 
 def test_a_run_that_has_begun_asks_such_a_site_only_once_and_goes_on_after_its_upgrade(images, tmp_path):
-    sites = Federation(tmp_path, images, [Trouble("south", "train", 1, inf, OF_PROTOCOL_1)])
-    outcome = sites.run(federated())
+    sites = scripted(tmp_path, images, [Trouble("south", "train", 1, inf, OF_PROTOCOL_1)])
+    outcome = sites.run(joint_only())
     (refused,) = events(outcome.events, "refused")
     assert refused.facts["site"] == "south" and "upgrade the worker" in refused.facts["reason"]
     assert (outcome.report.version, outcome.report.virtual_seconds) == (1, 0)
     sites.troubles = []
-    assert sites.run(federated(), reopen=True).report.ledger["south"].accepted == 3
+    assert sites.run(joint_only(), reopen=True).report.ledger["south"].accepted == 3
 
 
 def as_sent_before_the_upgrade(sites):
@@ -84,7 +84,7 @@ def as_sent_before_the_upgrade(sites):
 
 
 def test_tasks_that_were_queued_before_the_upgrade_are_sent_again(images, tmp_path):
-    expected = Federation(tmp_path / "whole", images).run(federated()).report
+    expected = Federation(tmp_path / "whole", images).run(joint_only()).report
     sites = Federation(tmp_path, images)
 
     def stop_when_asked(event):
@@ -93,17 +93,17 @@ def test_tasks_that_were_queued_before_the_upgrade_are_sent_again(images, tmp_pa
 
     sites.seconds = {"south": 5.0}
     with pytest.raises(KeyboardInterrupt):
-        sites.run(federated(), watch=stop_when_asked)
+        sites.run(joint_only(), watch=stop_when_asked)
     as_sent_before_the_upgrade(sites)
     sites.come_back()
-    outcome = sites.run(federated())
+    outcome = sites.run(joint_only())
     assert not events(outcome.events, "refused") and outcome.report.adapter_sha256 == expected.adapter_sha256
     assert "refusal" in [record.what for record in Ledger(tmp_path / "south").records(pytest.fail)]
 
 
 def test_a_final_model_that_was_queued_before_the_upgrade_arrives(images, tmp_path):
     sites = Federation(tmp_path, images, [Trouble("south", "describe", 0, inf)])
-    report = sites.run(federated({"versions": 1, "quorum": 2, "floor": 2}, pause_s=0)).report
+    report = sites.run(joint_only({"versions": 1, "quorum": 2, "floor": 2}, pause_s=0)).report
     as_sent_before_the_upgrade(sites)
     sites.come_back()
     assert KeptResults(tmp_path / "south").versions("r") == [report.version]
@@ -169,6 +169,6 @@ def test_check_and_the_overviews_say_whom_to_upgrade(tmp_path, monkeypatch, wire
         said = command(*words).output
         assert f"to do at {older}: upgrade" in said and said.count("to do") == 1
     findings = Findings(quiet=True)
-    site_checks.check_sites(federated(), findings)
+    site_checks.check_sites(joint_only(), findings)
     (warning,) = findings.urgent
     assert warning.startswith("south cannot take part") and f"upgrade {older}" in warning

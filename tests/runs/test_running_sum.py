@@ -54,11 +54,13 @@ def test_masks_change_the_model_only_by_rounding(weight, images, tmp_path):
 
 
 def test_three_sites_wait_for_each_other(sites):
+    sites.is_scripted = True
     sites.seconds = dict(SLOW)
     assert closings(sites.run(masked(sites=SITES, rounds={"versions": 3, "min_updates": 1})), "counted") == [3] * 3
 
 
 def test_the_share_of_a_dead_site_leaves_by_a_restart(sites):
+    sites.is_scripted = True
     sites.seconds = {name: 3 for name in FOUR if name != "south"}
     sites.troubles = [Trouble("south", "train", 1, inf)]
     outcome = sites.run(masked(rounds=ROUNDS | {"versions": 14}))
@@ -79,6 +81,7 @@ def test_a_site_that_loses_its_share_goes_on(sites):
 
 
 def test_a_sum_with_wrong_stamps_is_not_used(sites, monkeypatch):
+    sites.is_scripted = True
     monkeypatch.setattr(share, "stamp", lambda base: 7 if base == 1 else base + 1)
     outcome = sites.run(masked(rounds={"versions": 3}))
     assert "version 2 keeps the previous model" in events(outcome.events, "warned")[-1].facts["reason"]
@@ -86,6 +89,7 @@ def test_a_sum_with_wrong_stamps_is_not_used(sites, monkeypatch):
 
 
 def test_the_audit_checks_the_sums(sites):
+    sites.is_scripted = True
     sites.seconds = dict(SLOW)
     journal = sites.run(masked(method=NARROW, rounds={"versions": 3, "min_updates": 1})).events
     second = events(journal, "closed")[1]
@@ -125,5 +129,6 @@ def test_a_running_sum_is_off_or_refused_where_it_cannot_work(changes):
 
 
 def test_owners_that_take_turns_get_a_warning_and_a_new_sum_in_each_round(sites):
+    sites.is_scripted = True
     outcome = sites.run(masked(rounds={"versions": 2, "in_flight": 3}))
     assert closings(outcome, "restarts") == [True, True] and "rounds.in_flight: 4" in outcome.report.warnings[0]

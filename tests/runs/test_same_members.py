@@ -14,7 +14,15 @@ from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
 from quorate.workers.governance.kept_results import KeptResults
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR, NARROW, four, images, joint, sites
-from tests.support.hospitals import BACKBONE, NIGHT_S, PENDING, REFUSES, Trouble, assert_sites_survive_crashes
+from tests.support.hospitals import (
+    BACKBONE,
+    NIGHT_S,
+    PENDING,
+    REFUSES,
+    Trouble,
+    assert_sites_survive_crashes,
+    wake_seldom,
+)
 from tests.support.masked_sites import MASKS, demand_masks
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.small_runs import events
@@ -39,6 +47,7 @@ def members(outcome):
 
 
 def test_every_sum_of_logistic_waits_for_a_slow_site(sites):
+    sites.is_scripted = True
     sites.seconds["south"] = 20.0
     outcome = sites.run(logistic())
     assert members(outcome) == [ALL] * 3
@@ -98,6 +107,7 @@ def test_a_run_that_loses_a_member_stops_and_can_be_resumed(sites, failure):
 @pytest.mark.parametrize("kind", ["describe", "encode", "train"])
 @pytest.mark.parametrize(("off_s", "expected"), [(500.0, ALL), (NIGHT_S, OTHERS)])
 def test_a_site_that_is_still_off_after_start_s_stays_out(sites, kind, off_s, expected):
+    sites.is_scripted = True
     sites.troubles, sites.plugins = [Trouble("south", kind, seconds=off_s)], (SLOW_BACKBONE,)
     outcome = sites.run(made := logistic(model=SLOW_BACKBONE))
     assert members(outcome) == [expected] * 3
@@ -106,13 +116,16 @@ def test_a_site_that_is_still_off_after_start_s_stays_out(sites, kind, off_s, ex
 
 @slow
 @pytest.mark.parametrize("kind", ["describe", "train"])
-def test_the_start_waits_longer_if_the_others_miss_the_floor(sites, kind):
+def test_the_start_waits_longer_if_the_others_miss_the_floor(sites, kind, monkeypatch):
+    wake_seldom(monkeypatch)
+    sites.is_scripted = True
     sites.troubles = [Trouble("south", kind)]
     assert members(sites.run(logistic(rounds={"floor": 4, "quorum": 4}))) == [ALL] * 3
 
 
 @slow
 def test_a_site_that_waits_for_its_owners_approval_is_not_off(sites):
+    sites.is_scripted = True
     sites.troubles = [Trouble("south", "describe", seconds=900.0, failure=PENDING)]
     assert members(sites.run(logistic())) == [ALL] * 3
 
@@ -120,12 +133,13 @@ def test_a_site_that_waits_for_its_owners_approval_is_not_off(sites):
 @slow
 def test_the_wait_for_a_member_survives_crashes(images, tmp_path, sweep):
     def prepare(root):
-        return four(root, images, troubles=[Trouble("south", "train", base=1)])
+        return four(root, images, troubles=[Trouble("south", "train", base=1)], is_scripted=True)
 
     assert_sites_survive_crashes(prepare, logistic(), tmp_path, sweep)
 
 
 def test_the_audit_finds_a_sum_without_a_member(sites):
+    sites.is_scripted = True
     history = History()
     for event in sites.run(logistic()).events:
         fewer = {"updates": event.facts["updates"][1:]} if (event.event, event.version) == ("closed", 2) else {}
@@ -144,6 +158,7 @@ def test_a_demand_makes_an_averaging_method_wait_for_a_dead_site(sites, demands)
 
 @slow
 def test_a_slow_site_still_gets_short_tasks(sites, monkeypatch):
+    sites.is_scripted = True
     sites.seconds = dict.fromkeys(OTHERS, 5.0) | {"south": 30.0}
     demand_masks(sites, "east")
     method = NARROW | {"params": NARROW["params"] | {"epochs": 3}}
@@ -153,7 +168,9 @@ def test_a_slow_site_still_gets_short_tasks(sites, monkeypatch):
 
 
 @pytest.mark.parametrize("kind", ["describe", "train"])
-def test_a_demand_makes_the_start_wait_for_everybody(sites, kind):
+def test_a_demand_makes_the_start_wait_for_everybody(sites, kind, monkeypatch):
+    wake_seldom(monkeypatch)
+    sites.is_scripted = True
     sites.troubles = [Trouble("south", kind)]
     demand_masks(sites, "east")
     assert members(sites.run(averaging())) == [ALL] * 4
@@ -168,6 +185,7 @@ def test_a_demanding_site_does_not_join_a_run_that_has_begun(sites):
 
 
 def test_the_key_holder_enforces_the_demand(sites, monkeypatch):
+    sites.is_scripted = True
     demand = SameMembers.demand
     monkeypatch.setattr(SameMembers, "demand", lambda *given: replace(demand(*given), members=frozenset()))
     sites.troubles, seen = [Trouble("south", "train", base=1)], []

@@ -53,6 +53,7 @@ def test_the_unit_does_not_stay_that_of_a_huge_owner_that_never_answers(sites, m
 def test_the_unit_follows_a_large_owner_that_leaves_and_returns(tmp_path):
     images = paint(paint(tmp_path / "images", domains=SMALL, per_class=3), domains=("south",), per_class=70)
     sites = four(tmp_path, images, seconds=dict.fromkeys(SMALL, 100), troubles=[Trouble("south", "train", 1, 1600)])
+    sites.is_scripted = True
     outcome = sites.run(masked(rounds={"versions": 20, "min_updates": 1, "deadline_s": 300}))
     closed, units = events(outcome.events, "closed"), told(sites, "weight_unit")
     (restart,) = [e.version for e in closed if e.facts["restarts"]]
@@ -66,6 +67,7 @@ def test_the_unit_follows_a_large_owner_that_leaves_and_returns(tmp_path):
 
 @pytest.mark.slow
 def test_a_share_in_the_old_unit_does_not_enter_the_new_sum(sites, monkeypatch):
+    sites.is_scripted = True
     monkeypatch.setattr(running_sum, "first_tensors", lambda *_: {running_sum.UNIT: torch.tensor(1000.0)})
     sites.seconds, sites.troubles = dict.fromkeys(SMALL, 10), [Trouble("south", "train", 0, 75)]
     outcome = sites.run(masked(rounds={"versions": 7, "min_updates": 1, "deadline_s": 50, "max_staleness": 8}))
@@ -76,6 +78,7 @@ def test_a_share_in_the_old_unit_does_not_enter_the_new_sum(sites, monkeypatch):
 
 @pytest.mark.slow
 def test_coarse_rounding_gets_a_warning_after_version_0_too(sites, monkeypatch):
+    sites.is_scripted = True
     monkeypatch.setattr(running_sum.RunningSum, "_new_unit", lambda *_: {})
     monkeypatch.setattr(running_sum, "first_tensors", lambda *_: {running_sum.UNIT: torch.tensor(1e5)})
     (warned,) = events(sites.run(masked(rounds={"versions": 6})).events, "warned")

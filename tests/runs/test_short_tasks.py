@@ -33,6 +33,10 @@ def experiment(rounds=None, **changes):
     return joint(**{"method": ONE_IMAGE_PER_STEP, "rounds": ROUNDS | (rounds or {})} | changes)
 
 
+def scripted(root, images, seconds=SLOW):
+    return four(root, images, seconds=dict(seconds), is_scripted=True)
+
+
 def updates(outcome):
     """The facts of each owner's admitted updates."""
     found = defaultdict(list)
@@ -47,7 +51,8 @@ def shares(outcome):
 
 @pytest.mark.parametrize("masks", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_a_slow_site_takes_a_fifth_of_the_steps_and_keeps_its_weight(images, tmp_path, masks):
-    outcome = four(tmp_path, images, seconds=SLOW).run(experiment({"versions": 14}, secure_aggregation=masks))
+    sites = four(tmp_path, images, seconds=SLOW, is_scripted=masks)
+    outcome = sites.run(experiment({"versions": 14}, secure_aggregation=masks))
     found = updates(outcome)
     first, *later = found.pop("west")
     assert first.steps == IMAGES["west"]
@@ -74,7 +79,7 @@ def test_a_slow_site_takes_a_fifth_of_the_steps_and_keeps_its_weight(images, tmp
 )
 def test_methods_that_average_models_take_the_steps_of_their_portion(images, tmp_path, method):
     model = {"model": {"backbone": "tiny"}} if method["name"] == "lora" else {}
-    outcome = four(tmp_path, images, seconds=SLOW).run(experiment(method=method, **model))
+    outcome = four(tmp_path, images, seconds=SLOW, is_scripted=not model).run(experiment(method=method, **model))
     whole, *_, short = [update.steps for update in updates(outcome)["west"] if update.steps]
     assert short == pytest.approx(SHORTEST_SHARE * whole, abs=1)
     assert 0 < short < whole
@@ -84,7 +89,7 @@ def test_methods_that_average_models_take_the_steps_of_their_portion(images, tmp
 def test_sites_of_similar_speed_make_the_model_of_whole_tasks(images, tmp_path):
     seconds = dict.fromkeys(FOUR, 1.0) | {"west": 2.0}
     runs = [
-        four(tmp_path / str(is_on), images, seconds=seconds).run(experiment({"short_tasks": is_on}))
+        scripted(tmp_path / str(is_on), images, seconds).run(experiment({"short_tasks": is_on}))
         for is_on in (True, False)
     ]
     assert runs[0].report.adapter_sha256 == runs[1].report.adapter_sha256
@@ -92,7 +97,7 @@ def test_sites_of_similar_speed_make_the_model_of_whole_tasks(images, tmp_path):
 
 @pytest.mark.slow
 def test_a_site_that_is_fast_again_gets_whole_tasks(images, tmp_path):
-    federation = four(tmp_path, images, seconds=dict(SLOW))
+    federation = scripted(tmp_path, images)
 
     def recover(event):
         if event.facts.get("share", 1) < 1:
@@ -105,7 +110,7 @@ def test_a_site_that_is_fast_again_gets_whole_tasks(images, tmp_path):
 
 def with_one_slow_task(images, tmp_path, seconds=6.0):
     """West's third task takes so many times as long as all others."""
-    federation = four(tmp_path, images, seconds=dict.fromkeys(FOUR, 1.0))
+    federation = scripted(tmp_path, images, dict.fromkeys(FOUR, 1.0))
 
     def slow_down(event):
         if event.client == "west" and event.event in ("asked", "accepted", "late"):
@@ -122,7 +127,7 @@ def test_one_slow_task_earns_no_short_one(images, tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize(("seconds", "share"), [(1.9, 1), (6, SHORTEST_SHARE)])
 def test_an_owner_that_is_always_slower_misses_no_later_round(images, tmp_path, seconds, share):
-    federation = four(tmp_path, images, seconds=SLOW | {"west": seconds})
+    federation = scripted(tmp_path, images, SLOW | {"west": seconds})
     _, *later = updates(federation.run(experiment({"versions": 8})))["west"]
     assert {update.share for update in later} == {share} and not any(update.lag for update in later[1:])
 
@@ -130,7 +135,7 @@ def test_an_owner_that_is_always_slower_misses_no_later_round(images, tmp_path, 
 @pytest.mark.slow
 def test_a_killed_run_gives_the_same_portions(images, tmp_path, sweep):
     made = experiment({"versions": 3, "min_updates": 3})
-    assert_sites_survive_crashes(lambda root: four(root, images, seconds=SLOW), made, tmp_path, sweep)
+    assert_sites_survive_crashes(lambda root: scripted(root, images), made, tmp_path, sweep)
 
 
 @pytest.mark.parametrize(
@@ -199,7 +204,7 @@ def test_an_owner_returns_to_whole_tasks_only_if_it_clearly_keeps_up(whole_s, la
 @pytest.mark.parametrize(("slower_by", "is_late"), [(7, False), (9, True)])
 def test_no_round_takes_nearly_twice_as_long_for_a_short_task(images, tmp_path, slower_by, is_late):
     """The shortest task takes 1.4 or 1.8 times as long as the others', and both fit into the grace period."""
-    federation = four(tmp_path, images, seconds=SLOW | {"west": slower_by})
+    federation = scripted(tmp_path, images, SLOW | {"west": slower_by})
     _, _, *later = updates(federation.run(experiment({"versions": 20, "min_updates": 2})))["west"]
     assert {(update.share, bool(update.lag)) for update in later} == {(SHORTEST_SHARE, is_late)}
 

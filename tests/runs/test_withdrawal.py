@@ -26,7 +26,7 @@ from quorate.schemas.withdrawals import SentTask
 from quorate.workers.execution import heartbeat, withdrawal
 from quorate.workers.governance.ledger import Ledger
 from tests.support.embedded import Killed
-from tests.support.hospitals import BACKBONE, SITES, Bus, Federation, Trouble, painted
+from tests.support.hospitals import BACKBONE, JOINT_ONLY, SITES, Bus, Federation, Trouble, painted
 from tests.support.messages import DESCRIBE_TASK
 from tests.support.observing import observe, state_at_sites
 from tests.support.small_runs import events
@@ -39,7 +39,7 @@ class Withdrawing(Federation, SentTasks):
     """Sites that note what is withdrawn, and do it all the same. So the journal shows whether it could count."""
 
     def __init__(self, *arguments, **keys):
-        super().__init__(*arguments, **keys)
+        super().__init__(*arguments, **keys, is_scripted=True)
         self.withdrawn = {}
 
     def runtime(self, fuse=None):
@@ -65,7 +65,7 @@ def checks_at_every_turn(monkeypatch):
 
 def joint(method="fedavg", keys=None, **rounds):
     rounds = {"versions": 6, "in_flight": 3, "quorum": 2, "floor": 2, "grace_s": 1} | rounds
-    document = {"sites": SITES, "model": BACKBONE, "method": method, "rounds": rounds, "evaluate": {"alone": False}}
+    document = {"sites": SITES, "model": BACKBONE, "method": method, "rounds": rounds, "evaluate": JOINT_ONLY}
     return read(document | (keys or {}), "r", {})
 
 
