@@ -29,6 +29,11 @@ def refusal(wanted: Wanted, model: Path | Snapshot) -> ConfigError | None:
     return ConfigError(f"training made the model of run {run} clearly worse ({decline})", hint=hint)
 
 
+def has_declined(file: Path) -> bool:
+    """Whether this adapter file is in the folder of a run, and clearly loses to its start. Raises ConfigError."""
+    return run_folder.is_of_run_folder(file) and _verdict(file)[2] is not None
+
+
 def _verdict(model: Path | Snapshot) -> tuple[str, int, Decline | None]:
     if isinstance(model, Snapshot):
         return model.run, model.version, decline_at(Evaluations(model.events), model.version)

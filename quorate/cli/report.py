@@ -14,6 +14,7 @@ from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.keys import valid_run_name
 from quorate.orchestrator.storage.run_folder import FOLDER
+from quorate.orchestrator.storage.snapshots import split_version
 from quorate.reports import next_steps, run_screen, site_results, timeline_text
 from quorate.reports.html.file import write_page
 from quorate.reports.run_catalog import RunCatalog
@@ -48,17 +49,22 @@ def report(
 ) -> None:
     """Report on the run NAME, whether it has finished, goes on or was interrupted.
 
+    NAME@VERSION is the same as NAME for the last version, and else the same as --version.
+
     The HTML page is a single file that works offline. --pictures adds 16 thumbnails without file names or metadata.
     Up to half of them are the most confident mistakes, so they are not a fair sample.
 
     MLflow reads its credentials from its own variables, such as MLFLOW_TRACKING_TOKEN.
     """
-    if sum((html is not None, tensorboard is not None, mlflow is not None, as_json or version is not None)) > 1:
-        raise ConfigError("--mlflow, --html and --tensorboard cannot be combined with other options")
     if pictures is not None and html is None:
         raise ConfigError("--pictures needs --html")
     catalog = RunCatalog(settings.read())
+    name, named = split_version(name)
     valid_run_name(name)
+    if version is None and named is not None and not _is_last(catalog, name, named):
+        version = named
+    if sum((html is not None, tensorboard is not None, mlflow is not None, as_json or version is not None)) > 1:
+        raise ConfigError("--mlflow, --html and --tensorboard cannot be combined with a version or other options")
     is_plain = not as_json and all(option is None for option in (version, html, tensorboard, mlflow))
     if is_plain and (own := _only_at_site(catalog, name)):
         site_results.print_scores(own, formatting.stdout())
@@ -74,6 +80,11 @@ def report(
     else:
         _print(shortened(catalog.timeline(name), {} if as_json else catalog.short_names(name)), version, as_json)
     warn_if_incomplete(catalog)
+
+
+def _is_last(catalog: RunCatalog, name: str, version: int) -> bool:
+    """Whether the report on the whole run is about this version. A site has only that report."""
+    return bool(_only_at_site(catalog, name)) or catalog.summary(name).version == version
 
 
 def _to_tensorboard(catalog: RunCatalog, name: str, folder: Path) -> None:

@@ -26,6 +26,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events._image_sets import ImageSet
 from quorate.schemas.from_events.comparison import ComparedRun, Comparison, Difference, SeedGroup
+from quorate.schemas.from_events.decline import decline_at
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.headline import plain_headline_at
 from quorate.schemas.from_events.measure import measured
@@ -146,6 +147,8 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
     measure, shown = measured(totals.evaluations)
     notes = [absences.footnote(name)] if totals.evaluations.left_out(totals.version) else []
     notes += [f"{name}: {said}" for said in _remarks(events, totals, measure, headline)]
+    if decline := decline_at(totals.evaluations, totals.version):
+        notes.append(f"{name}: {decline.note(name, totals.version)}")
     images = ImageSet.of(experiment, totals)
     has_own_models = totals.evaluations.scored_with(totals.version) == "personal"
     recalls = retrieval_at(totals.evaluations, totals.version)

@@ -138,6 +138,8 @@ def score_notes(rows: list[Row]) -> Iterator[str]:
         if row.headline.is_noisy or row.headline.unstated == "near_copies":
             source = " (from noisy counts)" if row.headline.is_noisy and row.headline.score else ""
             yield f"{run.run}: the {row.headline.name} is {row.headline}{source}"
+        if run.report and run.report.decline:
+            yield f"{run.run}: {run.report.decline.note(run.run, run.report.version)}"
         if run.report:
             yield from (f"{run.run}: {said}" for said in reviews.warning(run.report.review, measure_of(run.report)))
 

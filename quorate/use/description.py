@@ -39,6 +39,8 @@ from quorate.workers.governance.site_file import site_here
 
 CONFIG, KEY = "config.json", "description"
 """Where an export has the description of its model."""
+DECLINED = "has_declined"
+"""The key of an export whose model clearly loses to its start. It has no figures, which may not be private."""
 _LARGEST_CONFIG = 64 * 2**20
 _NO_SCORE = "it has no score"
 
@@ -285,13 +287,25 @@ def _is_last(version: int, folder: Path) -> bool:
     return all(event.version <= version for event in (read_journal(folder) if is_snapshot(events) else events))
 
 
+def is_declined_export(facts: AdapterFacts, source: Source) -> bool:
+    """Whether an export says that training has made this model clearly worse."""
+    return _config(facts, source).get(DECLINED) is True
+
+
 def _of_export(facts: AdapterFacts, source: Source) -> Description | None:
     """What an export says of this model; None if it has no description, and for a lone file."""
+    with suppress(ValueError):
+        return Description.model_validate(_config(facts, source).get(KEY))
+    return None
+
+
+def _config(facts: AdapterFacts, source: Source) -> Mapping[str, object]:
+    """The entries of the config.json that belongs to this model; empty if there is none."""
     folder = source.file.parent
     inner = folder / CLIENTS / facts.client if facts.client else folder / VISITORS
     folder = inner if (facts.client or source.wanted.group == VISITORS) and is_dir(inner) else folder
     with suppress(OSError, ValueError, RecursionError, KeyError, TypeError):
         config = json.loads(files.read_whole(folder / CONFIG, _LARGEST_CONFIG))
         if config["sha256"] == facts.sha256:
-            return Description.model_validate(config[KEY])
-    return None
+            return dict(config)
+    return {}

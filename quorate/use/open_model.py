@@ -30,7 +30,7 @@ from quorate.schemas.report import Report
 from quorate.schemas.scores._doubt import FEWEST_DISTANCES
 from quorate.use import backbone_copy
 from quorate.use.client_model import adapter_for, has_personal_models
-from quorate.use.description import Description, Source, describe, missing_choice, note_on
+from quorate.use.description import Description, Source, describe, is_declined_export, missing_choice, note_on
 from quorate.use.result_lookup import find_result
 
 Check = Callable[[AdapterFacts], None]
@@ -46,7 +46,7 @@ class Opened:
     surprise. notes_on_use: what to know about its answers. Each note is a line.
     description: which model this is and its score, if its run has several. The notes have that too.
     notes_on_state: those of the choice that say if its run has failed, has declined, or still lacks sites.
-    missing_choice: what the user must name before the model may answer.
+    missing_choice: what the user must name before the model may answer. has_declined: by the report beside it.
     """
 
     classifier: Classifier
@@ -58,6 +58,7 @@ class Opened:
     description: Description | None = None
     notes_on_state: tuple[str, ...] = ()
     missing_choice: ConfigError | None = None
+    has_declined: bool = False
 
     def require_scored(self) -> None:
         """Raise ConfigError if the run was scored with other models or has declined, unless the user has named it."""
@@ -145,15 +146,22 @@ def open_file(file: Path, wanted: Wanted, check: Check | None = None) -> Opened:
     missing: ConfigError | None = missing_choice(adapter, source, description)
     if not (missing or _is_adapted_to_owner(adapter, wanted)):
         missing = declined_models.refusal(wanted, file)
-    return Opened(model, adapter, file, wanted, on_choice, on_use, description, on_state, missing)
+    has_declined = _has_declined(adapter, source)
+    return Opened(model, adapter, file, wanted, on_choice, on_use, description, on_state, missing, has_declined)
 
 
 def _run_notes(adapter: Adapter, source: Source) -> Iterator[str]:
     report = source.report
     if report and report.status == "failed":
         yield f"run {report.run} has failed: {report.reason}"
-    if report and report.decline and source.wanted.names_version and not _is_adapted_to_owner(adapter, source.wanted):
+    if report and source.wanted.names_version and _has_declined(adapter, source):
         yield f"training made this model clearly worse ({report.decline})"
+    if report is None and is_declined_export(adapter.facts, source):
+        yield "training made this model clearly worse than its start; the report of its run has the figures"
+
+
+def _has_declined(adapter: Adapter, source: Source) -> bool:
+    return bool(source.report and source.report.decline) and not _is_adapted_to_owner(adapter, source.wanted)
 
 
 def _is_adapted_to_owner(adapter: Adapter, wanted: Wanted) -> bool:

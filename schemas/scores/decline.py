@@ -21,6 +21,10 @@ class Decline(Frozen):
         """Whether the loss is beyond chance, and large enough to matter."""
         return self.before - self.after > max(SMALLEST, self.margin)
 
+    def note(self, run: str, version: int) -> str:
+        """Return a sentence for a list of runs."""
+        return f"training made the model clearly worse ({self}), so commands take it only as {run}@{version}"
+
     def __str__(self) -> str:
         """Return its words."""
         return self.words

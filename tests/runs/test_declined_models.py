@@ -59,6 +59,16 @@ def test_the_last_lines_and_the_report_give_the_command_with_the_version(ended, 
     command("report", "bad", "--html", "--pictures")
 
 
+def test_the_lists_of_runs_name_it_and_the_report_takes_that_name(project):
+    for said in (command("runs"), command("compare", "bad")):
+        assert "clearly worse" in said and "bad@2" in said
+    assert command("report", "bad@2") == command("report", "bad")
+    assert command("report", "bad@1") == command("report", "bad", "--version", "1")
+    for words in (("bad@3",), ("bad@1", "--html")):
+        with pytest.raises(ConfigError, match="version"):
+            command("report", *words)
+
+
 @pytest.mark.parametrize(
     "words",
     [
@@ -91,7 +101,7 @@ def test_with_its_version_it_works_and_so_does_its_export(project):
     assert "clearly worse" in command("predict", "bad@2", IMAGES)
     command("export", "bad", "--version", "2", "--to", "new")
     assert "made the model worse" in (project / "new/README.md").read_text()
-    command("predict", "new", IMAGES)
+    assert "clearly worse" in command("predict", "new", IMAGES)
     assert "worse" not in command("predict", "bad@0", IMAGES)
     file = starting_model.find("bad@2", project)
     assert starting_model.find(str(file), project) == file  # as a stored experiment has it

@@ -41,7 +41,7 @@ from quorate.schemas.experiment import Fit
 from quorate.schemas.messages import VISITORS
 from quorate.use import backbone_copy
 from quorate.use.client_model import CLIENTS, has_personal_models, personal_adapters
-from quorate.use.description import CONFIG, KEY, Source, describe, scored_model
+from quorate.use.description import CONFIG, DECLINED, KEY, Source, describe, scored_model
 from quorate.use.export import _self_check, decoding_copy, model_card, tuned_files
 from quorate.use.export.export_copy import copy_export
 from quorate.use.export.onnx_files import write_onnx
@@ -215,6 +215,8 @@ def export_file(file: Path, wanted: Wanted, to: Path, *, onnx: bool = False, sin
             raise refused
         opened = open_file(file if wanted.client else without_own_figures(file, Path(folder)), wanted)
         opened.require_scored()
+        if not wanted.client:
+            opened = replace(opened, has_declined=declined_models.has_declined(file))
         notes = write(opened, to, onnx=onnx, single_output=single_output)
     return "\n".join(filter(None, [*opened.notes_on_choice, notes]))
 
@@ -278,7 +280,8 @@ def _write_all(folder: Path, opened: Opened, clients: dict[str, Adapter], lineag
     adapter, model = opened.adapter, opened.classifier
     tag, fit = _export.tag(adapter.facts.backbone), adapter.facts.fit
     source = Source.of(opened.file, adapter.facts.version, opened.wanted)
-    _write(folder, adapter, model, load_arguments(tag, fit=fit), _origin(adapter, source, lineage))
+    warning = {DECLINED: True} if opened.has_declined and not adapter.facts.adaptations else {}
+    _write(folder, adapter, model, load_arguments(tag, fit=fit), _origin(adapter, source, lineage) | warning)
     others = {Path(CLIENTS, name): own for name, own in clients.items()}
     if adapter.facts.has_visitors:
         others[Path(VISITORS)] = adapter_file.of_group(adapter, VISITORS)
