@@ -12,7 +12,7 @@ from quorate.learning.method import NOISE, SOLVER, Client, Examples, State, Sum
 from quorate.learning.methods.clipped_logistic import ClippedLogistic
 from quorate.learning.objectives import log_odds
 from quorate.learning.privacy.centring import ALONG, ONE, Centre
-from quorate.learning.privacy.private_head import has_rare_class
+from quorate.learning.privacy.private_head import LONGEST_STEP, first_solver, has_rare_class
 from quorate.learning.privacy.units import clipped_sum
 from quorate.learning.setting import Setting
 from quorate.schemas.errors import Refused
@@ -143,6 +143,16 @@ def test_an_earlier_model_is_kept_while_the_centre_is_found():
     _, models = trained(own, 4.0, of=later, start=start)
     assert all(torch.equal(models[4][name], t) for name, t in start.items())
     assert min(right(method.restore(later, "all", model), own).mean() for model in models) > 0.95
+
+
+def test_a_short_run_takes_no_huge_step_from_an_earlier_model_and_a_usual_one_keeps_its_steps():
+    def step(units, rounds, is_new):
+        numbers = {"units": units, "rounds": rounds, "is_new": is_new}
+        solver = replace(first_solver(SETTING, None), **{name: torch.tensor([float(n)]) for name, n in numbers.items()})
+        return units * solver.step_size(noise=1.2)
+
+    assert step(60, 2, is_new=False) == pytest.approx(LONGEST_STEP) and step(60, 2, is_new=True) > 3 * LONGEST_STEP
+    assert all(step(units, ROUNDS, is_new=False) == step(units, ROUNDS, is_new=True) for units in (60, 6000))
 
 
 def test_balanced_classes_find_a_rare_one_also_by_default():

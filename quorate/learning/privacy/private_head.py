@@ -42,6 +42,9 @@ ZERO_SHOT = 0.7
 """The weight of zero-shot in the first head, per radius: it counts for less where all images look alike."""
 MOMENTUM, DISTANCE, MOST_DISTANCE = 0.4, 100.0, 1000.0
 """The sum of all step sizes is DISTANCE for 100 units per standard deviation of the whole run's noise."""
+LONGEST_STEP, USUAL_STEPS = 20.0, 16
+"""After `start_from`, a short run must not make up for its few steps with long ones, which overshoot the earlier model.
+So a step is at most this long, or as long as in a run with the usual number."""
 ADJUSTMENT, LABEL_ADJUSTMENT = 1.5, 0.5
 """The factors of the prior that balance classes and labels. They make up for the clipping, which changes that too."""
 FIRST_STEPS, FULL_STEPS, FULL_CENTRING = 4.0, 16.0, 48.0
@@ -152,7 +155,10 @@ class Solver:
         rounds = max(1.0, float(self.rounds))
         clarity = units * sqrt(rounds) / noise if noise else inf
         distance: float = min(DISTANCE * (clarity / 100) ** 0.75, MOST_DISTANCE)
-        return self.trust(noise, FIRST_STEPS, FULL_STEPS) * distance / max(1, rounds - self.centring) / units
+        steps = max(1.0, rounds - self.centring)
+        if noise and self.is_cautious and not self.is_new:
+            steps = max(steps, min(distance / LONGEST_STEP, USUAL_STEPS))
+        return self.trust(noise, FIRST_STEPS, FULL_STEPS) * distance / steps / units
 
 
 def has_rare_class(model: Tensors) -> bool:
