@@ -39,6 +39,9 @@ MAX_SPECIAL_TOKENS = 3
 
 TOKENIZER_HINT = "use a folder with the weights, open_clip_config.json and the tokenizer: model.backbone.params.weights"
 
+ONLY_SIZES = {"context_length", "vocab_size", "width", "heads", "layers", "mlp_ratio"}
+"""For a text tower whose config has no other keys, open_clip takes CLIP's own tokenizer."""
+
 OF_THIS_MACHINE = ("_uses_autocast", "_uses_int8", "_image_encoder", "_lone_encoder", "_image_room", "_text_room")
 
 DTYPES: dict[Precision, torch.dtype] = {"fp32": torch.float32, "bf16": torch.bfloat16, "fp16": torch.float16}
@@ -309,20 +312,29 @@ class Clip(Backbone):
 
 
 def _load_tokenizer(checkpoint: Checkpoint) -> Any:
-    if not checkpoint.of_transformers:
-        has_own_files = ":" in checkpoint.name or "hf_tokenizer_name" in checkpoint.architecture["text_cfg"]
-        open_clip = library(checkpoint.config)
-        return open_clip.get_tokenizer(checkpoint.name) if has_own_files else _builtin_tokenizer(checkpoint.name)
-    length = checkpoint.architecture["text_cfg"]["context_length"]
-    if checkpoint.vocabulary:
-        return _siglip.load_tokenizer(checkpoint.vocabulary, length)
-    return library().SimpleTokenizer(context_length=length)
+    text = checkpoint.architecture["text_cfg"]
+    if checkpoint.of_transformers:
+        length = text["context_length"]
+        if checkpoint.vocabulary:
+            return _siglip.load_tokenizer(checkpoint.vocabulary, length)
+        return _clip_tokenizer(length)
+    if checkpoint.name.startswith("local-dir:") and "context_length" in text and text.keys() <= ONLY_SIZES:
+        return _clip_tokenizer(text["context_length"])
+    has_own_files = ":" in checkpoint.name or "hf_tokenizer_name" in text
+    open_clip = library(checkpoint.config)
+    return open_clip.get_tokenizer(checkpoint.name) if has_own_files else _builtin_tokenizer(checkpoint.name)
 
 
 @lru_cache(maxsize=2)
 def _builtin_tokenizer(architecture: str) -> Any:
     """Backbones share it, because building its vocabulary takes longer than loading a small model."""
     return library().get_tokenizer(architecture)
+
+
+@lru_cache(maxsize=2)
+def _clip_tokenizer(context_length: int) -> Any:
+    """CLIP's own tokenizer, which the backbones from folders share for the same reason."""
+    return library().SimpleTokenizer(context_length=context_length)
 
 
 def is_cut(tokenizer: Any, text: str) -> bool:
