@@ -14,7 +14,8 @@ from tests.support.exact_method import Exact
 from tests.support.objectives import FOR_CLASSES
 from tests.support.toys import paint, written
 
-SHAPES = {"name": "shapes", "partition": {"name": "iid", "params": {"clients": 8}}}
+FEW = {"params": {"per_class": 3}}
+SHAPES = {"name": "shapes", **FEW, "partition": {"name": "iid", "params": {"clients": 8}}}
 PLAIN = {"data": SHAPES, "model": "small", "method": "fedavg"}
 
 
@@ -54,13 +55,17 @@ def test_a_method_that_pools_has_one_client_in_flight() -> None:
 
 
 def test_an_incremental_method_asks_all_clients() -> None:
-    data = {"name": "shapes", "partition": {"name": "iid", "params": {"clients": 100}}}
+    data = SHAPES | {"params": {"per_class": 10}, "partition": {"name": "iid", "params": {"clients": 100}}}
     rounds = read(PLAIN | {"data": data, "method": f"{__name__}:Incremental"}, None, {}).rounds
     assert (rounds.in_flight, rounds.quorum, rounds.floor) == (100, 75, 50)
 
 
 def test_a_key_can_be_changed_inside_every_shorthand() -> None:
-    changes = {"model": {"prompts": ["an icon of a {}"]}, "data": {"hold_out": ["photo"]}, "simulate": {"dropout": 0.5}}
+    changes = {
+        "model": {"prompts": ["an icon of a {}"]},
+        "data": {"hold_out": ["photo"], **FEW},
+        "simulate": {"dropout": 0.5},
+    }
     found = read(PLAIN | {"data": "shapes", "simulate": None}, None, changes)
     assert (found.model.backbone.name, found.model.prompts) == ("small", ("an icon of a {}",))
     assert (found.data.name, found.data.hold_out, found.simulate.dropout) == ("shapes", ("photo",), 0.5)

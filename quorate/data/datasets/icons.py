@@ -20,7 +20,6 @@ import numpy as np
 
 from quorate.data.images import Images, ListedImage, build_images
 from quorate.data.train_test_split import PARTS, grouped
-from quorate.infra.disk.file_status import exists
 from quorate.infra.disk.files import whole_folder, write_whole
 from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.errors import DataError
@@ -54,9 +53,9 @@ class Icons(Plugin):
         paths = [path for path in unpack(folder) if path.suffix == ".png"]
         teams = [path.name.partition("_")[0] for path in paths]
         images = build_images(
-            [ListedImage(p.parents[1].name, p.parent.name, p, team) for p, team in zip(paths, teams, strict=True)]
+            [ListedImage(p.parts[-3], p.parts[-2], p, team) for p, team in zip(paths, teams, strict=True)]
         )
-        drawings = [(path.parent.name, *path.name.split("_")[:2]) for path in images.paths]
+        drawings = [(path.parts[-2], *path.name.split("_")[:2]) for path in images.paths]
         groups = tuple(f"{team} {thing} {number}" for thing, team, number in drawings)
         by_team = self.params.by_team
         return replace(images, groups=groups, clients=images.clients if by_team else (), is_pinned=by_team)
@@ -95,15 +94,28 @@ def _png(palette: bytes, pixels: bytes) -> bytes:
 
 def unpack(folder: Path) -> list[Path]:
     """The packed files in this folder, sorted. Those that are missing or incomplete are written. Raises DataError."""
-    files = {folder / name: content for name, content in _contents().items()}
+    files = _files_in(folder)
     try:
-        for path, content in files.items():
-            if not exists(path) or path.stat().st_size != len(content):
+        for path, content in files:
+            if _size(path) != len(content):
                 path.parent.mkdir(parents=True, exist_ok=True)
                 write_whole(path, content)
     except OSError as e:
         raise DataError(f"cannot write {e.filename}: {e.strerror}", hint="QUORATE_CACHE names the folder") from e
-    return sorted(files)
+    return [path for path, _ in files]
+
+
+@functools.lru_cache(maxsize=1)
+def _files_in(folder: Path) -> list[tuple[Path, bytes]]:
+    """A run lists its images several times, and making thousands of paths is most of that."""
+    return sorted((folder / name, content) for name, content in _contents().items())
+
+
+def _size(path: Path) -> int | None:
+    try:
+        return path.stat().st_size
+    except FileNotFoundError:
+        return None
 
 
 def write_for_owners(folder: Path, owners: int) -> int:
