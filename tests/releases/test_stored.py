@@ -7,9 +7,6 @@ which the package holds too. A later format gets a sample of its own beside it; 
 
 import json
 import shutil
-import subprocess
-import sys
-import tarfile
 from pathlib import Path
 
 import pytest
@@ -18,13 +15,13 @@ from safetensors.torch import load_file, save_file
 from quorate.data.reading import class_folders as image_folders
 from quorate.schemas.report import Report
 from tests.support import embedded
-from tests.support.command_line import Quorate, quorate
-from tests.support.stored_samples import restore_drawings
+from tests.support.command_line import Quorate, cli
+from tests.support.stored_samples import restore_drawings, resume_until, unpack
+from tests.support.stranger import run_script
 from tests.support.toys import experiment, paint
 
-__all__ = ["quorate"]
+__all__ = ["cli"]
 
-SAMPLE = Path(__file__).with_name("format1.tar.xz")
 WEIGHTS = Path(__file__).parents[2] / "quorate" / "models" / "weights" / "tiny.safetensors"
 ADAPTER = "568919b42bd66830de5a9f76e4f7366ea3fb6c05ddde438782ca0632b9149f88"
 
@@ -32,8 +29,7 @@ ADAPTER = "568919b42bd66830de5a9f76e4f7366ea3fb6c05ddde438782ca0632b9149f88"
 @pytest.fixture(autouse=True)
 def stored(tmp_path: Path) -> Path:
     """The sample, as it was left."""
-    with tarfile.open(SAMPLE) as sample:
-        sample.extractall(tmp_path)
+    unpack("format1.tar.xz", tmp_path)
     restore_drawings(tmp_path / "cache")
     weights = {name: t.float() for name, t in load_file(WEIGHTS).items()}
     save_file(weights, tmp_path / "exported" / "backbone" / "open_clip_model.safetensors")
@@ -52,56 +48,54 @@ def _same(text: str, stored: Path) -> None:
         assert found[image] == pytest.approx(classes, abs=1e-3)
 
 
-def test_runs_are_listed_shown_compared_and_audited(quorate: Quorate) -> None:
-    listed = {run["run"]: run for run in json.loads(quorate("runs", "--json").out)}
+def test_runs_are_listed_shown_compared_and_audited(cli: Quorate) -> None:
+    listed = {run["run"]: run for run in json.loads(cli("runs", "--json").out)}
     assert (listed["finished"]["status"], listed["finished"]["version"]) == ("finished", 3)
     assert (listed["interrupted"]["status"], listed["interrupted"]["version"]) == ("unfinished", 4)
-    report = Report.model_validate(json.loads(quorate("report", "finished", "--json").out)["report"])
+    report = Report.model_validate(json.loads(cli("report", "finished", "--json").out)["report"])
     assert (report.version, report.adapter_sha256, len(report.ledger)) == (3, ADAPTER, 3)
-    assert quorate("report", "finished", "--html").code == 0
-    assert quorate("report", "finished", "--version", "2").code == 0
-    assert quorate("report", "interrupted").code == 0
-    assert quorate("compare", "finished", "finished", "--json").code == 0
+    assert cli("report", "finished", "--html").code == 0
+    assert cli("report", "finished", "--version", "2").code == 0
+    assert cli("report", "interrupted").code == 0
+    assert cli("compare", "finished", "finished", "--json").code == 0
     for run in ("finished", "interrupted"):
-        said = quorate("audit", run)
+        said = cli("audit", run)
         assert said.code == 0, said
 
 
-def test_an_interrupted_run_goes_on_to_its_end(quorate: Quorate) -> None:
-    said = quorate("run", "--resume", "interrupted", "--json")
+def test_an_interrupted_run_goes_on_by_its_name_and_with_its_own_experiment_file(
+    cli: Quorate, stored: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(stored)
+    monkeypatch.setenv("QUORATE_CACHE", str(stored / "cache"))
+    resume_until("interrupted", 30)
+    said = cli("run", "interrupted.yaml", "--name", "interrupted", "--json")
     assert said.code == 0, said
     report = Report.model_validate_json(said.out)
     assert (report.status, report.version) == ("finished", 60)
-    said = quorate("audit", "interrupted")
+    said = cli("audit", "interrupted")
     assert said.code == 0, said
-
-
-def test_an_interrupted_run_goes_on_with_its_own_experiment_file(quorate: Quorate) -> None:
-    said = quorate("run", "interrupted.yaml", "--name", "interrupted", "--json")
-    assert said.code == 0, said
-    assert Report.model_validate_json(said.out).version == 60
 
 
 def test_a_result_is_used_as_before_and_its_experiment_runs_again_from_cached_features(
-    quorate: Quorate, stored: Path
+    cli: Quorate, stored: Path
 ) -> None:
     for adapter in ("runs/finished", "runs/finished/adapter.safetensors"):
-        said = quorate("predict", adapter, "pictures", "--json", QUORATE_CACHE="cache")
+        said = cli("predict", adapter, "pictures", "--json", QUORATE_CACHE="cache")
         assert said.code == 0, said
         _same(said.out, stored)
-    assert quorate("export", "finished", "--to", "again").code == 0
-    said = quorate("run", "runs/finished/experiment.yaml", "--json", QUORATE_CACHE="cache")
+    assert cli("export", "finished", "--to", "again").code == 0
+    said = cli("run", "runs/finished/experiment.yaml", "--json", QUORATE_CACHE="cache")
     report = Report.model_validate_json(said.out)
     assert (report.run, report.status, report.encodes) == ("finished-2", "finished", 0)
 
 
-def test_an_export_works_with_and_without_quorate(quorate: Quorate, stored: Path) -> None:
-    said = quorate("predict", "exported", "pictures", "--json")
+def test_an_export_works_with_and_without_quorate(cli: Quorate, stored: Path) -> None:
+    said = cli("predict", "exported", "pictures", "--json")
     assert said.code == 0, said
     _same(said.out, stored)
-    command = [sys.executable, "exported/load.py", "pictures/boat.png"]
-    alone = subprocess.run(command, cwd=stored, capture_output=True, text=True, check=False)
-    assert alone.stdout.startswith("pictures/boat.png  boat 99."), alone
+    alone = run_script("exported/load.py", "pictures/boat.png", cwd=stored)
+    assert alone.out.startswith("pictures/boat.png  boat 99."), alone
 
 
 def test_a_run_that_took_train_and_test_for_domains_goes_on_with_its_clients(
@@ -109,7 +103,7 @@ def test_a_run_that_took_train_and_test_for_domains_goes_on_with_its_clients(
 ) -> None:
     images = paint(tmp_path / "images", domains=("test", "train"))
     rounds = {"versions": 4, "in_flight": 2, "quorum": 2, "floor": 2}
-    asked = experiment(images, rounds=rounds)
+    asked = experiment(images, rounds=rounds, evaluate={"every": 0, "alone": False})
     asked = asked.model_copy(update={"data": asked.data.model_copy(update={"hold_out": ()})})
     with monkeypatch.context() as before:
         before.setattr(image_folders, "part_named", lambda name: None)  # as the first release read folders

@@ -6,7 +6,6 @@ two clients each, with a blob for each update. The sample of 0.7 is from commit 
 """
 
 import json
-import tarfile
 from pathlib import Path
 
 import numpy as np
@@ -16,8 +15,7 @@ from safetensors.torch import load_file
 
 import quorate
 from quorate.cli.audit import audit
-from quorate.orchestrator.launching.launcher import launch
-from tests.support.stored_samples import restore_drawings
+from tests.support.stored_samples import restore_drawings, resume_until, unpack
 
 pytestmark = pytest.mark.parametrize(
     ("release", "method"),
@@ -28,8 +26,7 @@ pytestmark = pytest.mark.parametrize(
 
 @pytest.fixture(autouse=True)
 def stored(release: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    with tarfile.open(Path(__file__).with_name(f"runs_of_{release}.tar.xz")) as sample:
-        sample.extractall(tmp_path)
+    unpack(f"runs_of_{release}.tar.xz", tmp_path)
     restore_drawings(tmp_path / "cache")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
@@ -46,13 +43,10 @@ def test_a_finished_run_says_and_predicts_what_it_did(method: str) -> None:
         np.testing.assert_allclose(own.predict_proba("pictures/flat/blue/000.png"), expected["personal"], atol=1e-5)
 
 
-@pytest.mark.parametrize("by", ["name", "file"])
-def test_an_interrupted_run_ends_as_in_its_release(method: str, by: str) -> None:
+def test_an_interrupted_run_goes_on_by_name_and_by_file_and_ends_as_in_its_release(method: str) -> None:
     run = f"{method}-interrupted"
-    if by == "name":
-        launch(None, name=None, resume=run, quiet=True)
-    else:
-        quorate.run(f"{method}.yaml", name=run, verbose=False)
+    resume_until(run, 3)
+    quorate.run(f"{method}.yaml", name=run, verbose=False)
     found, then = quorate.load(run), quorate.load(method)
     assert (found.details.ledger, found.details.encodes) == (then.details.ledger, 0)
     assert CliRunner().invoke(audit, [run]).exit_code == 0

@@ -7,7 +7,6 @@ experiments have relative paths. Lock files and the list of near copies are left
 """
 
 import json
-import tarfile
 from pathlib import Path
 from typing import Any
 
@@ -18,14 +17,14 @@ from safetensors.torch import load_file
 import quorate
 from tests.support.objectives import command
 from tests.support.site_federation import TOY
+from tests.support.stored_samples import unpack
 
 WHOSE = {"owners": (), "visitors": ("--variant", "visitors"), "north": ("--owner", "north-0")}
 
 
 @pytest.fixture(autouse=True)
 def expected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
-    with tarfile.open(Path(__file__).with_name("runs_of_0_9.tar.xz")) as sample:
-        sample.extractall(tmp_path)
+    unpack("runs_of_0_9.tar.xz", tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
     return json.loads(Path("expected.json").read_text())

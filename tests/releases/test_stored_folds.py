@@ -10,7 +10,6 @@ relative paths. Lock files and the list of near copies are left out.
 
 import json
 import shutil
-import tarfile
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +21,7 @@ import quorate
 from quorate.models.open_clip import OpenClip
 from tests.support.objectives import command
 from tests.support.site_federation import TOY
+from tests.support.stored_samples import unpack
 
 WHOSE = {"visitors": ("--variant", "visitors"), "north": ("--owner", "north-0")}
 LEARNED = 3 * 3 * 15
@@ -30,8 +30,7 @@ LEARNED = 3 * 3 * 15
 
 @pytest.fixture(autouse=True)
 def expected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
-    with tarfile.open(Path(__file__).with_name("runs_of_0_10.tar.xz")) as sample:
-        sample.extractall(tmp_path)
+    unpack("runs_of_0_10.tar.xz", tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
     monkeypatch.setattr("quorate.compute.device.has_fast_bf16", lambda _: False)

@@ -33,8 +33,9 @@ from tests.support.stored_format_11 import (
     open_sites,
     spent,
 )
-from tests.support.stored_samples import open_sample
+from tests.support.stored_samples import open_sample, resume_until
 
+JOINT_ONLY = {"alone": False, "personal": False}
 PRIVATE = ("plain-private", "0.39-private")
 OUTDATED = dict.fromkeys(PRIVATE, EARLIER_SOLVER) | {"0.39-masked": MASKED_FOLDS}
 """The simulations that cannot go on, and what they would need."""
@@ -73,12 +74,12 @@ def test_a_run_has_its_report_its_audit_and_its_model(expected, name):
         assert_answers(run, expected["runs"][run]["top"])
 
 
-@pytest.mark.parametrize("how", ["--resume", "{}.yaml --name"])
-@pytest.mark.parametrize("name", slow_but([name for name in FILES if name not in OUTDATED], "plain"))
-def test_an_interrupted_run_ends_as_it_did_then(expected, name, how):
+@pytest.mark.parametrize("name", [name for name in FILES if name not in OUTDATED])
+def test_an_interrupted_run_goes_on_by_name_and_by_file_and_ends_as_it_did_then(expected, name):
     """There it ended with the model of the finished run. Other processors round otherwise."""
     run, then = f"{name}-interrupted", expected["resumed"][name]
-    report = json.loads(command("run", *how.format(name).split(), run, "--json"))
+    resume_until(run, 3)
+    report = json.loads(command("run", f"{name}.yaml", "--name", run, "--json"))
     assert (report["status"], report["version"], report["ledger"]) == ("finished", 4, then["ledger"])
     assert report["encodes"] == 0
     assert split_of(run) == split_of(f"{name}-finished")
@@ -152,7 +153,9 @@ def test_a_run_that_starts_from_a_stored_one_keeps_its_split(expected, name):
     """Under "0.3" an image and its copy can be in two parts. Both then go where the model has seen the most."""
     values = yaml.safe_load(Path(f"{name}.yaml").read_text())
     values.pop("defaults", None)
-    quorate.run(values | {"start_from": f"{name}-finished", "rounds": {"versions": 1}}, name="next")
+    quorate.run(
+        values | {"start_from": f"{name}-finished", "rounds": {"versions": 1}}, name="next", evaluate=JOINT_ONLY
+    )
     images = set(map(content_of, Path(values["data"]["params"]["root"]).rglob("*.png")))
     now, then = ({part: keys & images for part, keys in split_of(run).items()} for run in ("next", f"{name}-finished"))
     assert set().union(*now.values()) == images

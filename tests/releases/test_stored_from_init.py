@@ -32,7 +32,7 @@ def test_a_run_and_its_export_answer_as_they_did(expected, model):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("arguments", ["--resume", "images.yaml --resume"])
-def test_a_run_ends_as_in_its_release_with_or_without_the_file_of_init(expected, arguments):
-    stored_samples.assert_ends_without_encoding(expected, *arguments.split(), "interrupted")
+def test_a_run_goes_on_with_and_without_the_file_of_init_and_ends_as_in_its_release(expected):
+    stored_samples.resume_until("interrupted", 3)
+    stored_samples.assert_ends_without_encoding(expected, "images.yaml", "--resume", "interrupted")
     stored_samples.assert_answers("interrupted", expected["resumed_top"])

@@ -6,7 +6,6 @@ expected.json has what it said of it. Lock files are left out.
 """
 
 import json
-import tarfile
 from pathlib import Path
 from typing import Any
 
@@ -17,14 +16,14 @@ from safetensors.torch import load_file
 
 import quorate
 from quorate.cli.app import quorate as program
+from tests.support.stored_samples import unpack
 
 WHOSE = {"owners": {}, "visitors": {"group": "visitors"}, "north": {"client": "north-0"}}
 
 
 @pytest.fixture(autouse=True)
 def expected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
-    with tarfile.open(Path(__file__).with_name("runs_of_0_8.tar.xz")) as sample:
-        sample.extractall(tmp_path)
+    unpack("runs_of_0_8.tar.xz", tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
     return json.loads(Path("expected.json").read_text())

@@ -10,7 +10,6 @@ near copies are left out.
 
 import csv
 import json
-import tarfile
 from pathlib import Path
 from typing import Any
 
@@ -25,12 +24,12 @@ from quorate.models.open_clip import OpenClip
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.from_events.evaluations import Evaluations
 from tests.support.objectives import command
+from tests.support.stored_samples import unpack
 
 
 @pytest.fixture(autouse=True)
 def expected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
-    with tarfile.open(Path(__file__).with_name("runs_of_0_11.tar.xz")) as sample:
-        sample.extractall(tmp_path)
+    unpack("runs_of_0_11.tar.xz", tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
     monkeypatch.setattr("quorate.compute.device.has_fast_bf16", lambda _: False)

@@ -6,18 +6,17 @@ once to its end, and once until a task of version 2, which for feddf was the mer
 
 import json
 import shutil
-import tarfile
 from pathlib import Path
 
 import pytest
 import torch
 from safetensors.torch import load_file
 
-from tests.support.command_line import Quorate, quorate
-from tests.support.stored_samples import restore_drawings
+from tests.support.command_line import Quorate, cli
+from tests.support.stored_samples import restore_drawings, unpack
 from tests.support.toys import paint
 
-__all__ = ["quorate"]
+__all__ = ["cli"]
 
 METHODS = ("feddf", "fedins", "fedmd", "perada")
 PREDICT = ("pictures", "--json", "--plugin", "tests.toys:ToyBackbone")
@@ -26,39 +25,38 @@ PREDICT = ("pictures", "--json", "--plugin", "tests.toys:ToyBackbone")
 @pytest.fixture(autouse=True)
 def stored(tmp_path: Path) -> Path:
     """The sample, and some pictures to classify."""
-    with tarfile.open(Path(__file__).with_name("runs_of_0_3.tar.xz")) as sample:
-        sample.extractall(tmp_path)
+    unpack("runs_of_0_3.tar.xz", tmp_path)
     restore_drawings(tmp_path / "cache")
     paint(tmp_path / "pictures", domains=["flat"], per_class=1)
     return tmp_path
 
 
 @pytest.mark.parametrize("method", METHODS)
-def test_a_finished_run_is_shown_audited_and_used(quorate: Quorate, method: str) -> None:
+def test_a_finished_run_is_shown_audited_and_used(cli: Quorate, method: str) -> None:
     whose = () if method == "fedins" else ("--owner", "client-0")
     for command in (("report", method), ("audit", method), ("predict", method, *PREDICT, *whose)):
-        said = quorate(*command)
+        said = cli(*command)
         assert said.code == 0, said
 
 
 @pytest.mark.parametrize("method", METHODS)
-def test_an_interrupted_run_ends_as_it_would_have_in_its_release(quorate: Quorate, stored: Path, method: str) -> None:
+def test_an_interrupted_run_ends_as_it_would_have_in_its_release(cli: Quorate, stored: Path, method: str) -> None:
     run = f"{method}-interrupted"
     for command in (("run", "--resume", run), ("audit", run)):
-        said = quorate(*command)
+        said = cli(*command)
         assert said.code == 0, said
     found, then = (load_file(stored / "runs" / name / "adapter.safetensors") for name in (run, method))
     torch.testing.assert_close(found, then, atol=2e-3, rtol=0)  # processors round differently
 
 
 @pytest.mark.parametrize(("client", "group"), [("client-0", "heads"), ("client-3", "all")])
-def test_a_client_gets_the_model_of_its_group(quorate: Quorate, client: str, group: str) -> None:
-    own = quorate("predict", "feddf", *PREDICT, "--owner", client)
-    shared = quorate("predict", "feddf", *PREDICT, "--variant", group)
+def test_a_client_gets_the_model_of_its_group(cli: Quorate, client: str, group: str) -> None:
+    own = cli("predict", "feddf", *PREDICT, "--owner", client)
+    shared = cli("predict", "feddf", *PREDICT, "--variant", group)
     assert json.loads(own.out)["images"] == json.loads(shared.out)["images"]
 
 
-def test_without_the_store_the_group_must_be_named(quorate: Quorate, stored: Path) -> None:
+def test_without_the_store_the_group_must_be_named(cli: Quorate, stored: Path) -> None:
     shutil.rmtree(stored / ".quorate")
-    said = quorate("predict", "feddf", *PREDICT, "--owner", "client-0")
+    said = cli("predict", "feddf", *PREDICT, "--owner", "client-0")
     assert said.code == 2 and "QUORATE_BLOBS" in said.err and "--variant: all, heads" in said.err, said

@@ -8,7 +8,6 @@ interrupted while the update of a slow owner was on its way.
 """
 
 import json
-import tarfile
 from pathlib import Path
 
 import numpy as np
@@ -16,6 +15,7 @@ import pytest
 
 import quorate
 from tests.support.objectives import command
+from tests.support.stored_samples import unpack
 
 
 @pytest.mark.parametrize("release", ["0_13", "0_15"])
@@ -23,8 +23,7 @@ from tests.support.objectives import command
 def test_a_run_ends_and_answers_as_in_its_release(
     release: str, run: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with tarfile.open(Path(__file__).with_name(f"runs_of_{release}.tar.xz")) as sample:
-        sample.extractall(tmp_path)
+    unpack(f"runs_of_{release}.tar.xz", tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
     if run == "interrupted":

@@ -7,7 +7,6 @@ backbone's random weights repeat, so that they compress. expected.json has what 
 
 import json
 import shutil
-import tarfile
 from pathlib import Path
 
 import numpy as np
@@ -17,6 +16,7 @@ from safetensors.torch import load_file
 import quorate
 from quorate.orchestrator.experiment.loader import read_experiment
 from tests.support.objectives import command
+from tests.support.stored_samples import unpack
 
 pytestmark = pytest.mark.slow
 AT_SITES = ("data=null", "sites=[north, south]")
@@ -24,8 +24,7 @@ AT_SITES = ("data=null", "sites=[north, south]")
 
 @pytest.fixture(autouse=True)
 def expected(tmp_path, monkeypatch):
-    with tarfile.open(Path(__file__).with_name("timm_tower_of_0_16.tar.xz")) as sample:
-        sample.extractall(tmp_path)
+    unpack("timm_tower_of_0_16.tar.xz", tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
     monkeypatch.setattr("quorate.compute.device.has_fast_bf16", lambda _: False)

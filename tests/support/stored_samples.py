@@ -6,6 +6,7 @@ said of them. Left out are the drawn images, lock files, and the backbone's weig
 
 import functools
 import json
+import os
 import tarfile
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from safetensors.torch import load_file, save_file
 import quorate
 from quorate.data.datasets.shapes import Shapes
 from quorate.models._bundled import WEIGHTS
+from quorate.orchestrator.launching.launcher import launch
 from tests.support.objectives import command
 from tests.support.sources import ROOT
 
@@ -24,25 +26,34 @@ DRAWN = ((0, 3), (0, 5), (77, 3))
 
 def unpack(name, folder, only=("",)):
     """Unpack the files of a sample whose names begin with one of `only`."""
+    for member, content in members(name):
+        if member.name.startswith(only):
+            path = os.path.join(folder, member.name)
+            os.makedirs(path if member.isdir() else os.path.dirname(path), exist_ok=True)
+            if not member.isdir():
+                with open(path, "wb") as file:
+                    file.write(content)
+                os.chmod(path, member.mode)
+                os.utime(path, (member.mtime, member.mtime))
+
+
+@functools.cache
+def members(name):
+    """The files of a sample with their contents, and its folders. Reading it takes longer than most of its tests."""
     with tarfile.open(ROOT / "tests/releases" / name) as sample:
-        sample.extractall(folder, (member for member in sample if member.name.startswith(only)))
+        return [(member, None if member.isdir() else sample.extractfile(member).read()) for member in sample]
 
 
 def restore_drawings(cache):
     """Give a sample's cache its images of `shapes`. Today's Pillow would write other bytes for the same pixels."""
     for seed, per_class in DRAWN:
         folder = Shapes(Shapes.Params(per_class=per_class, seed=seed)).folder(cache)
-        for name, content in _drawings().items():
-            if name.is_relative_to(str(seed)) and int(name.stem) < per_class:
-                file = folder / name.relative_to(str(seed))
-                file.parent.mkdir(parents=True, exist_ok=True)
-                file.write_bytes(content)
-
-
-@functools.cache
-def _drawings():
-    with tarfile.open(ROOT / "tests/releases/drawings.txz") as sample:
-        return {Path(member.name): sample.extractfile(member).read() for member in sample}
+        for member, content in members("drawings.txz"):
+            of_seed, domain, thing, name = member.name.split("/")
+            if int(of_seed) == seed and int(name.removesuffix(".png")) < per_class:
+                os.makedirs(f"{folder}/{domain}/{thing}", exist_ok=True)
+                with open(f"{folder}/{domain}/{thing}/{name}", "wb") as file:
+                    file.write(content)
 
 
 def open_sample(name, folder, monkeypatch):
@@ -67,6 +78,17 @@ def assert_answers(model, expected_top):
     (image,) = json.loads(command("predict", model, "boat.png", "--json"))["images"]
     found, then = ({top["class"]: top["probability"] for top in ranks} for ranks in (image["top"], expected_top))
     assert found == pytest.approx(then, abs=1e-3)
+
+
+def resume_until(run, version):
+    """Continue a run by its name alone, and interrupt it at this version. Its file can then take it to its end."""
+
+    def interrupt(progress):
+        if progress.version == version:
+            raise TimeoutError
+
+    with pytest.raises(TimeoutError):
+        launch(None, name=None, resume=run, quiet=True, callback=interrupt)
 
 
 def assert_ends_without_encoding(expected, *arguments):
