@@ -11,6 +11,7 @@ import yaml
 from pydantic import AfterValidator, BaseModel
 
 from quorate.compute.tensors import Tensors
+from quorate.data.datasets.shapes import Shapes
 from quorate.infra.formats.yaml_files import LARGEST
 from quorate.learning.method import Traits
 from quorate.orchestrator.experiment.compatibility import incompatibility
@@ -23,7 +24,9 @@ from quorate.schemas.validation_errors import parse
 from tests.support.capabilities import needs_raw_names
 from tests.support.exact_method import Exact
 
-MINIMAL = "name: demo\ndata: {name: shapes}\nmethod: {name: fedclip}\n"
+FEW = "params: {per_class: 3}"
+"""Reading an experiment draws its images."""
+MINIMAL = f"name: demo\ndata: {{name: shapes, {FEW}}}\nmethod: {{name: fedclip}}\n"
 EIGHT_OWNERS = MINIMAL.replace("shapes", "shapes, partition: {name: iid, params: {clients: 8}}")
 HERE = "tests.integration.test_plan"
 
@@ -143,7 +146,11 @@ def test_a_minimal_file_is_an_experiment_with_all_defaults(write: Any) -> None:
 @pytest.mark.parametrize("file", sorted(p.name for p in (Path(__file__).parents[2] / "experiments").glob("*.yaml")))
 def test_the_experiments_of_the_project_are_plans(file: str) -> None:
     path = Path(__file__).parents[2] / "experiments" / file
-    made = plan(read_experiment(path))
+    data = yaml.safe_load(path.read_bytes()).get("data")
+    is_drawn = isinstance(data, dict) and data.get("name") == "shapes"
+    if is_drawn:
+        Shapes.Params.model_validate(data["params"])
+    made = plan(read_experiment(path, ["data.params.per_class=3"] * is_drawn))
     assert made.experiment.name == {"pacs_hub": "pacs"}.get(path.stem, path.stem)  # `quorate run pacs`
 
 
@@ -323,6 +330,7 @@ def test_impossible_numbers_are_refused(write: Any, rounds: str, says: str) -> N
 def test_impossible_numbers_elsewhere_are_refused(write: Any, text: str, says: str) -> None:
     key = text.partition(":")[0]
     base = "\n".join(line for line in MINIMAL.splitlines() if not line.startswith(f"{key}:")) + "\n"
+    text = text.replace("shapes, partition", f"shapes, {FEW}, partition")
     assert says in (told := _refusal(write(base + text))), told
 
 
@@ -378,7 +386,7 @@ def test_a_wrong_set_is_refused(write: Any, override: str, says: str) -> None:
         ("method: {name: fedclip, params: {lr: 1e-3}}", "method: {name: fedclip, params: {lr: 0.001}}"),
         ("method: {name: fedclip, params: {epochs: 010}}", "method: {name: fedclip, params: {epochs: 10}}"),
         ("method: {name: fedclip, params: {lr: '1e-3'}}", "method: {name: fedclip, params: {lr: 0.001}}"),
-        ("data: shapes", "data: {name: shapes}"),
+        ("data: icons", "data: {name: icons}"),
         ("data: {name: shapes, hold_out: flat}", "data: {name: shapes, hold_out: [flat]}"),
         ("data: {name: shapes, hold_out: 2024}", "data: {name: shapes, hold_out: ['2024']}"),
         ("data: {name: shapes, partition: by_domain}", "data: {name: shapes, partition: {name: by_domain}}"),
@@ -397,7 +405,7 @@ def test_a_wrong_set_is_refused(write: Any, override: str, says: str) -> None:
 def test_what_people_write_is_what_they_mean(write: Any, text: str, same: str) -> None:
     key = text.partition(":")[0]
     base = "\n".join(line for line in MINIMAL.splitlines() if not line.startswith(f"{key}:")) + "\n"
-    one, other = read_experiment(write(base + text)), read_experiment(write(base + same))
+    one, other = (read_experiment(write(base + own.replace("shapes,", f"shapes, {FEW},"))) for own in (text, same))
     assert canonical(one) == canonical(other)
 
 
@@ -411,7 +419,8 @@ def test_set_takes_a_name_as_it_is_typed(write: Any) -> None:
 def test_the_experiment_of_an_earlier_run_is_still_the_same(write: Any) -> None:
     # As commit 2845863 has stored it: parameters as they were typed, numbers with an exponent as text.
     method = {"name": "fedclip", "params": {"lr": "1e-3", "batch": 8.0}}
-    stored = Experiment.from_stored({"name": "demo", "data": {"name": "shapes"}, "method": method})
+    data = {"name": "shapes", "params": {"per_class": 3}}
+    stored = Experiment.from_stored({"name": "demo", "data": data, "method": method})
     now = read_experiment(write(MINIMAL.replace("fedclip", "fedclip, params: {lr: 1e-3, batch: 8}")))
     assert canonical(stored) != canonical(normalised(stored)) == canonical(normalised(now.continuing(stored)))
 
@@ -651,7 +660,7 @@ def test_a_parsed_experiment_is_the_model_itself() -> None:
 def test_a_precision_is_kept_and_one_that_the_backbone_lacks_is_refused(tmp_path: Path, precision: str) -> None:
     file = tmp_path / "e.yaml"
     backbone = f"{{name: a/b, params: {{precision: {precision}, reduced_decoding: true}}}}"
-    file.write_text(f"name: e\ndata: shapes\nmethod: fedavg\nmodel: {{backbone: {backbone}}}")
+    file.write_text(f"name: e\ndata: {{name: shapes, {FEW}}}\nmethod: fedavg\nmodel: {{backbone: {backbone}}}")
     assert read_experiment(file).model.backbone.params["precision"] == precision
     assert "small: unknown key 'precision'" in _refusal(file, "model.backbone.name=small")
     with pytest.raises(PluginError, match="precision: Input should be 'fp32', 'bf16', 'fp16', 'auto' or 'int8'"):

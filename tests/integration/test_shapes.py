@@ -17,19 +17,23 @@ from quorate.infra.plugins import load
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError, PluginError
 
-COUNT = 3 * len(THINGS) * len(PAINTERS)
+KINDS = len(THINGS) * len(PAINTERS)
+COUNT = 3 * KINDS
 
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     out = tmp_path_factory.mktemp("drawn") / "shapes"
-    assert generator.write(out, 3, 0) == COUNT
+    assert generator.write(out, 2, 0) == 2 * KINDS
     return out
 
 
-@pytest.fixture(scope="module")
-def cache(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return tmp_path_factory.mktemp("cache")
+@pytest.fixture
+def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """An empty folder, in which the painters only draw noise."""
+    for style in PAINTERS:
+        monkeypatch.setitem(PAINTERS, style, lambda _, rng: rng.integers(0, 256, (8, 8, 3), np.uint8))
+    return tmp_path
 
 
 def files(root: Path) -> dict[str, bytes]:
@@ -43,12 +47,12 @@ def test_there_are_at_least_ten_classes_in_the_four_styles(folder: Path) -> None
 
 
 def test_file_is_the_image_of_its_seed_style_class_and_number(folder: Path) -> None:
-    with Image.open(folder / "sketch" / "boat" / "0002.png") as stored:
-        assert np.array_equal(np.asarray(stored), generator.image(0, "sketch", "boat", 2))
+    with Image.open(folder / "sketch" / "boat" / "0001.png") as stored:
+        assert np.array_equal(np.asarray(stored), generator.image(0, "sketch", "boat", 1))
 
 
 def test_all_images_differ(folder: Path) -> None:
-    assert len(set(files(folder).values())) == COUNT
+    assert len(set(files(folder).values())) == 2 * KINDS
 
 
 def test_same_seed_gives_the_same_bytes_and_another_seed_others(folder: Path, tmp_path: Path) -> None:
@@ -59,6 +63,7 @@ def test_same_seed_gives_the_same_bytes_and_another_seed_others(folder: Path, tm
     assert all(first[name] != other[name] for name in first)
 
 
+@pytest.mark.usefixtures("cache")
 def test_folder_that_holds_something_is_refused_and_an_empty_one_filled(tmp_path: Path) -> None:
     (tmp_path / "mine").mkdir()
     (tmp_path / "mine" / "letter.txt").write_text("dear")
