@@ -9,8 +9,10 @@ import quorate
 from quorate.data.reading.unsure import Unsure
 from quorate.discovery.options import Question
 from quorate.schemas.errors import DataError
-from tests.support.layouts import answered, found, photos, table
+from tests.support.layouts import answered, few_pictures, found, photos, table
 from tests.support.reading import read_data, read_table
+
+__all__ = ["few_pictures"]
 
 PETS = ("cat", "dog")
 NUMBERS = range(20)

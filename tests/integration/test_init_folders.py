@@ -12,7 +12,20 @@ import quorate
 from quorate.data.splitting.owners import read_owners
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.execution.site import read_site
-from tests.support.layouts import answered, expand, found, masks, photos, roles_shown, run_init, table, texts
+from tests.support.layouts import (
+    answered,
+    expand,
+    few_pictures,
+    found,
+    masks,
+    photos,
+    roles_shown,
+    run_init,
+    table,
+    texts,
+)
+
+__all__ = ["few_pictures"]
 
 PETS = ("cat", "dog")
 TOY = "tests.support.toys:ToyBackbone"

@@ -12,7 +12,9 @@ from quorate.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.use.labelled.source import read_labelled
 from quorate.use.scoring.columns import _texts
-from tests.support.layouts import Found, answered, answers, expand, found, photos, table, texts
+from tests.support.layouts import Found, answered, answers, expand, few_pictures, found, photos, table, texts
+
+__all__ = ["few_pictures"]
 
 PETS = ("cat", "dog")
 TRUTH = {f"x{n}.png": PETS[n % 3 == 0] for n in range(12)}

@@ -13,7 +13,9 @@ from quorate.data.splitting.owners import read_images
 from quorate.discovery.options import Question
 from quorate.schemas.errors import DataError
 from quorate.workers.execution.site import read_site
-from tests.support.layouts import answered, found_unasked, photos, run_init, table, texts
+from tests.support.layouts import answered, few_pictures, found_unasked, photos, run_init, table, texts
+
+__all__ = ["few_pictures"]
 
 KINDS = ("box", "disc", "wedge")
 NUMBERS = range(30)

@@ -13,8 +13,10 @@ from quorate.cli.init import init
 from quorate.data.reading.unsure import Unsure
 from quorate.discovery.options import Question
 from quorate.schemas.errors import DataError
-from tests.support.layouts import expand, found_unasked, photos, table
+from tests.support.layouts import expand, few_pictures, found_unasked, photos, table
 from tests.support.reading import read_data, read_table
+
+__all__ = ["few_pictures"]
 
 PETS = ("cat", "dog")
 

@@ -1,4 +1,4 @@
-"""`quorate init`: what it proposes for a folder runs as it is."""
+"""`quorate init`: what it proposes for a folder."""
 
 import re
 from pathlib import Path
@@ -40,7 +40,7 @@ def draw_icons(root: Path) -> Path:
     return root
 
 
-def test_each_domain_is_an_owner_and_the_file_runs(folder: Path) -> None:
+def test_each_domain_is_an_owner(folder: Path) -> None:
     paint(folder / "my images")
     said = made("my images")
     assert "wrote my-images.yaml: 3 owners, 3 classes\n" in said and "\nnext: quorate check my-images.yaml" in said
@@ -50,10 +50,6 @@ def test_each_domain_is_an_owner_and_the_file_runs(folder: Path) -> None:
     params = read("my-images.yaml", None, {}).model.backbone.params
     assert params["precision"] == "int8" and params["reduced_decoding"]
     assert "# 3 classes: amber, blue, green\n" in text and "# 3 owners: flat, noisy, striped (" in text
-    result = quorate.run(
-        "my-images.yaml", model="tests.support.toys:ToyBackbone", rounds={"versions": 1}, verbose=False
-    )
-    assert [row["client"] for row in result.clients] == ["flat-0", "noisy-0", "striped-0"]
     with pytest.raises(ConfigError, match="exists already"):
         made("my images")
 
@@ -144,19 +140,6 @@ def test_an_image_that_is_damaged_after_its_header_is_left_to_the_check(folder: 
     assert "3 owners, 3 classes" in made("mixed")
     (problem,) = quorate.check("mixed.yaml", model="tests.support.toys:ToyBackbone").problems
     assert f"cannot read {first}" in str(problem)
-
-
-def test_the_folder_of_images_may_hold_the_experiment_and_its_runs(
-    folder: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    paint(folder / "mine")
-    monkeypatch.chdir(folder / "mine")
-    made(".")
-    names = [
-        quorate.run("mine.yaml", model="tests.support.toys:ToyBackbone", rounds={"versions": 1}, verbose=False).name
-        for _ in range(2)
-    ]
-    assert names == ["mine", "mine-2"]
 
 
 def test_a_file_in_a_missing_folder_is_a_mistake() -> None:

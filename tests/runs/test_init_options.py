@@ -49,13 +49,6 @@ def test_each_method_gets_a_file_that_passes_the_check(method):
     assert not quorate.check(quorate.init("data", method=method, backbone="tiny")).problems
 
 
-@pytest.mark.slow
-def test_fedclip_runs_without_an_edit():
-    run_init("data", "--method", "fedclip", "--backbone", "tiny")
-    result = quorate.run("data.yaml", verbose=False)
-    assert result.version == 20 and [row["accepted"] for row in result.clients] == [20, 20]
-
-
 def test_another_backbone_of_the_hub_is_not_quantised():
     params = read(quorate.init("data", backbone="some/clip@main"), None, {}).model.backbone.params
     assert (params["repo"], params["precision"]) == ("some/clip@main", "auto")

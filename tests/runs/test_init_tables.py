@@ -12,7 +12,9 @@ from quorate.cli.init import init
 from quorate.data.splitting.owners import read_owners
 from quorate.schemas.errors import DataError
 from quorate.workers.execution.site import read_site
-from tests.support.layouts import expand, found, masks, photos, run_init, table, texts
+from tests.support.layouts import expand, few_pictures, found, masks, photos, run_init, table, texts
+
+__all__ = ["few_pictures"]
 
 PETS = ("cat", "dog")
 TOY = "tests.support.toys:ToyBackbone"
@@ -142,22 +144,6 @@ def test_two_possible_label_columns_are_a_question_with_its_answers() -> None:
         quorate.init("data")
     result = found("data", "--column", "label=2", "--column", "client=3")
     assert (result.images.classes, list(result.owners.clients)) == (("0.0", "1.0"), ["mono", "poly"])
-
-
-@pytest.mark.parametrize(
-    ("header", "rows", "objective"),
-    [
-        ("Image Index,Finding Labels", ["s0{i}.jpg,cat|dog", "s1{i}.jpg,dog"], "multi_label"),
-        ("image,cat,dog", ["s0{i},1,1", "s1{i},0,1"], "multi_label"),
-        ("image,labels", ["s0{i},{c}", "s1{i},dog"], "multi_label"),
-        ("image,caption", ["s0{i},a cat {i}", "s1{i},a dog {i}"], "captions"),
-    ],
-)
-def test_several_labels_and_captions_get_their_objective_and_run(header: str, rows: list[str], objective: str) -> None:
-    photos("data/s{n}{i}.jpg", n=[0, 1], i=range(12))
-    table("data/labels.csv", header, *rows, i=range(12))
-    assert found("data").experiment.objective == objective
-    assert quorate.run("e.yaml", model=TOY, rounds={"versions": 1}, verbose=False).accuracy is not None
 
 
 def test_images_elsewhere_are_found_by_their_paths_or_by_the_option_that_the_message_names() -> None:

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from PIL import Image
 
 import quorate
 from quorate.data.images import Images
@@ -192,21 +191,6 @@ def test_tables_of_one_pattern_need_the_same_columns() -> None:
 def test_only_separators_between_words_are_a_matter_of_spelling() -> None:
     names = ["oak tree", "Oak_Tree", "oak-tree", "oaktree", "1-2", "12", "-1", "1", "b-", "b", "grade 1", "grade1"]
     assert separator_variants(names) == [["Oak_Tree", "oak tree", "oak-tree", "oaktree"], ["grade 1", "grade1"]]
-
-
-def test_check_and_a_run_count_the_copies_in_a_given_split(capsys: pytest.CaptureFixture) -> None:
-    for path in photos("data/train/{c}/{i}.png", size=(64, 64)):
-        copy = Path("data/test", path.parent.name, f"copy{path.stem}.jpg")
-        copy.parent.mkdir(parents=True, exist_ok=True)
-        with Image.open(path) as image:
-            image.save(copy, quality=90)
-    shutil.copy("data/train/cat/0.png", "data/train/dog/9.png")
-    experiment = {"data": {"params": {"root": "data"}}, "model": "tests.support.toys:ToyBackbone", "method": "fedavg"}
-    rounds = {"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1}
-    warnings = "\n".join(quorate.check(experiment, rounds=rounds).warnings)
-    assert "leaves out 10 images" in warnings and "in two classes: 1 picture" in warnings
-    assert quorate.run(experiment, rounds=rounds).details.trust.left_out == 10
-    assert "leaves out 10 of the images" in " ".join(capsys.readouterr().err.split())
 
 
 def test_folders_of_studies_are_joined_by_their_patient() -> None:

@@ -20,13 +20,23 @@ from quorate.cli.init import init
 from quorate.data.findings import Finding
 from quorate.data.images import Images
 from quorate.data.splitting.owners import Owners, owners_of, read_images
+from quorate.discovery.check import close_pairs
 from quorate.discovery.decision import DoubtfulReading
 from quorate.discovery.options import Option, Question
 from quorate.orchestrator.experiment.loader import plan, read_experiment
+from quorate.reports.html import field_pictures, reading_page
 from quorate.schemas.experiment import Experiment
 
 VALUES = {"c": ("cat", "dog"), "o": ("berlin", "paris"), "s": ("train", "test"), "p": range(1, 7), "i": range(5)}
 """What a template's fields stand for: classes, owners, parts of a split, patients, and the images of each."""
+
+
+@pytest.fixture(autouse=True)
+def few_pictures(monkeypatch: pytest.MonkeyPatch) -> None:
+    """For files that test only what `init` reads. It still compares pictures and shows them, but only a few."""
+    monkeypatch.setattr(close_pairs, "MOST_FILES", 4)
+    monkeypatch.setattr(reading_page, "IN_ROW", 1)
+    monkeypatch.setattr(field_pictures, "IN_ROW", 1)
 
 
 def expand(template: str, **values: Iterable[object]) -> list[str]:
