@@ -1,6 +1,7 @@
 """A project can be moved or copied, and a run's folder can be renamed."""
 
 import json
+import os
 import re
 import shutil
 from contextlib import suppress
@@ -20,7 +21,10 @@ from quorate.orchestrator.storage.run_folder import find_adapter, read_split
 from quorate.schemas.errors import ConfigError, DataError
 from tests.support.api_experiments import asked
 from tests.support.objectives import command
+from tests.support.prepared import prepared
 from tests.support.toys import paint, table
+
+__all__ = ["prepared"]
 
 FILE = "mine.yaml"
 EXPERIMENT = asked(method="fedavg", model="tiny", evaluate={"alone": False, "every": 0})
@@ -56,25 +60,50 @@ def repaint(folder, pattern="*/*/*.png"):
         other.save(file)
 
 
+def new_project():
+    Path("else").mkdir()
+    paint(Path("project/images"), per_class=5)
+    Path("project", FILE).write_text(yaml.safe_dump(EXPERIMENT))
+
+
+def first_run():
+    os.chdir("project")
+    return sha256(FILE, "--name", "first")
+
+
+def interrupted_run():
+    os.chdir("project")
+    begin()
+
+
 class Project:
-    def __init__(self, root, patch):
-        self.root, self.patch, self.folder = root, patch, root / "project"
-        paint(self.folder / "images", per_class=5)
-        patch.chdir(self.folder)
-        patch.setenv("QUORATE_CACHE", str(root / "cache"))
+    """A folder beside the cache. `prepared` restores the current folder."""
+
+    def __init__(self, prepared):
+        self.prepared, self.root, self.folder = prepared, prepared.folder, prepared.folder / "project"
+
+    def after(self, *steps):
+        result = self.prepared.after(new_project, *steps)
+        os.chdir(self.folder)
+        return result
 
     def move(self, how=shutil.move, *, has_cache=True):
-        self.patch.chdir(self.root)
+        os.chdir(self.root)
         how(self.folder, self.root / "else/where")
-        self.patch.chdir(self.root / "else/where")
+        os.chdir(self.root / "else/where")
         if not has_cache:
             shutil.rmtree(self.root / "cache")
 
 
 @pytest.fixture
-def project(tmp_path, monkeypatch):
-    (tmp_path / "else").mkdir()
-    return Project(tmp_path, monkeypatch)
+def project(prepared):
+    return Project(prepared)
+
+
+@pytest.fixture
+def undisturbed(project):
+    """The hash of the model of a run that nothing interrupts."""
+    return project.after(first_run)
 
 
 @pytest.mark.parametrize(
@@ -87,9 +116,8 @@ def project(tmp_path, monkeypatch):
         pytest.param("--resume long", "same", True, marks=pytest.mark.slow),
     ],
 )
-def test_an_interrupted_run_ends_as_if_it_had_stayed(project, arguments, old_place, has_cache):
-    begin()
-    undisturbed = sha256(FILE, "--name", "whole")
+def test_an_interrupted_run_ends_as_if_it_had_stayed(project, undisturbed, arguments, old_place, has_cache):
+    project.after(interrupted_run)
     project.move(shutil.move if old_place == "gone" else shutil.copytree, has_cache=has_cache)
     if old_place == "other":
         repaint(project.folder / "images")
@@ -100,20 +128,21 @@ def test_an_interrupted_run_ends_as_if_it_had_stayed(project, arguments, old_pla
 
 
 @pytest.mark.slow
-def test_a_run_that_had_no_version_yet_starts_at_the_new_place(project, monkeypatch):
+def test_a_run_that_had_no_version_yet_starts_at_the_new_place(project, undisturbed, monkeypatch):
     def stop(*_):
         raise KeyboardInterrupt
 
+    project.after()
     with monkeypatch.context() as patch:
         patch.setattr(Startup, "_init", stop)
         begin()
-    undisturbed = sha256(FILE, "--name", "whole")
     project.move(has_cache=False)
     assert sha256("--resume", "long") == undisturbed
 
 
 @pytest.mark.slow
 def test_a_finished_run_gets_its_pictures_and_more_versions(project):
+    project.after()
     table(Path("images"))
     data = {"name": "csv", "params": {"file": "images/images.csv"}, "partition": "by_domain"}
     Path(FILE).write_text(yaml.safe_dump(EXPERIMENT | {"data": data}))
@@ -142,7 +171,7 @@ def test_a_finished_run_gets_its_pictures_and_more_versions(project):
     ],
 )
 def test_other_images_are_refused_and_the_run_can_still_go_on(project, change, cause):
-    begin()
+    project.after(interrupted_run)
     project.move()
     shutil.copytree("images", "../kept")
     change(Path("images"))
@@ -154,6 +183,7 @@ def test_other_images_are_refused_and_the_run_can_still_go_on(project, change, c
 
 @pytest.mark.slow
 def test_other_captions_are_refused_after_a_move(project):
+    project.after()
     rows = (f"{file},a {file.parent.name} spot {file.stem},{file.parts[1]}\n" for file in Path().glob("*/*/*/*.png"))
     text = "path,caption,domain\n" + "".join(rows)
     Path("table.csv").write_text(text)
@@ -167,7 +197,7 @@ def test_other_captions_are_refused_after_a_move(project):
 
 @pytest.mark.slow
 def test_a_run_goes_on_in_its_place_after_a_few_images_were_edited(project):
-    begin()
+    project.after(interrupted_run)
     repaint(Path("images"), "flat/blue/00[01].png")
     assert sha256("--resume", "long")
     command("report", "long", "--html", "--pictures")
@@ -176,7 +206,7 @@ def test_a_run_goes_on_in_its_place_after_a_few_images_were_edited(project):
 
 @pytest.mark.slow
 def test_other_images_at_the_same_path_are_refused_on_another_machine(project):
-    begin()
+    project.after(interrupted_run)
     shutil.rmtree(project.root / "cache")
     repaint(Path("images"))
     assert "none of the images" in refusal("run", "--resume", "long")
@@ -184,8 +214,7 @@ def test_other_images_at_the_same_path_are_refused_on_another_machine(project):
 
 @pytest.mark.slow
 def test_a_run_finds_the_model_that_it_started_from_and_no_other(project):
-    Path(FILE).write_text(yaml.safe_dump(EXPERIMENT))
-    sha256(FILE, "--name", "first")
+    project.after(first_run)
     sha256(FILE, "--name", "other", "--set", "seed=1")
     begin(start_from="first")
     undisturbed = sha256(FILE, "--name", "whole")
@@ -197,8 +226,7 @@ def test_a_run_finds_the_model_that_it_started_from_and_no_other(project):
 
 @pytest.mark.slow
 def test_weights_in_the_project_move_with_it(project):
-    Path(FILE).write_text(yaml.safe_dump(EXPERIMENT))
-    sha256(FILE, "--name", "first")
+    project.after(first_run)
     command("export", "first", "--to", "export")
     own = ("--set", "model={backbone: {name: open_clip, params: {weights: export/backbone}}}", "--name", "own")
     sha256(FILE, *own)
@@ -211,15 +239,14 @@ def test_weights_in_the_project_move_with_it(project):
 
 @pytest.mark.slow
 def test_seeds_from_before_and_after_a_move_are_one_group(project):
-    Path(FILE).write_text(yaml.safe_dump(EXPERIMENT))
+    project.after()
     command("run", FILE, "--seeds", "0")
     project.move()
     assert len(json.loads(command("run", FILE, "--seeds", "0..1", "--json"))["groups"]) == 1
 
 
 def test_a_renamed_run_is_called_by_its_present_name(project):
-    Path(FILE).write_text(yaml.safe_dump(EXPERIMENT))
-    sha256(FILE, "--name", "first")
+    project.after(first_run)
     command("export", "first", "--to", "export")
     Path("runs/first").rename("runs/kept")
     for said in (command("report", "kept"), command("report", "kept", "--verbose"), command("runs")):
