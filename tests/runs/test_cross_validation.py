@@ -20,7 +20,7 @@ from tests.support.crashes import assert_survives_crashes
 from tests.support.objectives import command
 from tests.support.policies import site_data
 from tests.support.site_federation import TOY, Federation, ledger_of
-from tests.support.small_runs import QUORUM, SLOW, small
+from tests.support.small_runs import JOINT_ONLY, QUORUM, SLOW, small
 from tests.support.toys import experiment, paint
 
 ALL_LABELS = {"method": {"name": "logistic"}, "use_all_labels": True}
@@ -73,7 +73,7 @@ def test_no_score_comes_from_a_model_that_has_learned_the_image():
 def test_a_later_run_tests_all_images_again_and_no_score_inherits_them():
     """A prior of 1 with this penalty keeps what a model starts from. Version 0 has the scores of the earlier run."""
     memory = {"penalties": [1e-4], "whitened_penalties": [], "priors": [0]}
-    changes = {"rounds": {"versions": 15}, "evaluate": {"alone": False}}
+    changes = {"rounds": {"versions": 15}, "evaluate": JOINT_ONLY}
     earlier = run("first", noise("images", 24), method={"name": "logistic", "params": memory}, **changes)
     keeping = {"name": "logistic", "params": memory | {"penalties": [1000], "priors": [1]}}
     for name, start in (("second", "first"), ("third", "second")):
@@ -88,14 +88,14 @@ def test_a_later_run_tests_all_images_again_and_no_score_inherits_them():
 
 @pytest.mark.slow
 def test_commands_know_what_the_delivered_model_has_learned():
-    tiny = {"model": {"backbone": "tiny"}}
+    tiny = {"model": {"backbone": "tiny"}, "evaluate": JOINT_ONLY}
     run("first", noise("images", 20), **tiny)
     Path("first.yaml").write_text(
         json.dumps({"name": "x", "data": {"params": {"root": "images"}}, **tiny, **ALL_LABELS})
     )
     said = command("check", "first.yaml")
     assert "40 train, all in folds" in said and "no image is left" not in said
-    run("split", "images", use_all_labels=False, evaluate={"alone": False}, **tiny)
+    run("split", "images", use_all_labels=False, **tiny)
     assert "not comparable" in " ".join(command("compare", "first", "split").split())
     noise("images", 30)
     second = run("second", "images", start_from="first", **tiny)
@@ -108,7 +108,7 @@ def test_commands_know_what_the_delivered_model_has_learned():
 @pytest.mark.slow
 def test_an_error_rate_is_certified_on_images_outside_the_folds():
     paint(Path("images"), domains=("flat", "noisy"), per_class=25)
-    changes = {"model": {"backbone": TOY}, "evaluate": {"error_rate": 0.2, "alone": False}}
+    changes = {"model": {"backbone": TOY}, "evaluate": JOINT_ONLY | {"error_rate": 0.2}}
     found = run("sure", "images", **changes).details
     assert found.reliability.certifying == 30 and sum(c.images for c in found.classes) == 120
     plain = run("plain", "images", use_all_labels=False, **changes).details
@@ -165,7 +165,7 @@ def test_a_run_with_late_owners_ends_the_same_after_a_crash(tmp_path, sweep):
 
 
 def test_sites_test_each_image_once(tmp_path):
-    plain = Federation(tmp_path).run("plain", evaluate={"alone": False}, **AT_SITES)
+    plain = Federation(tmp_path).run("plain", evaluate=JOINT_ONLY, **AT_SITES)
     assert images_tested(plain) == {"north": 30, "south": 30}
     assert SiteRecords(tmp_path / "north/private").read("plain").folds  # which `evaluate` and `start_from` read
 
@@ -179,7 +179,7 @@ def test_a_site_that_joins_late_gets_folds_too(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("policy", [{"cross_validation": False}, {"min_count": 2}])
 def test_a_site_whose_policy_forbids_folds_keeps_its_split(tmp_path, policy):
-    outcome = Federation(tmp_path, policy=policy).run(evaluate={"alone": False}, **AT_SITES)
+    outcome = Federation(tmp_path, policy=policy).run(evaluate=JOINT_ONLY, **AT_SITES)
     assert images_tested(outcome) == {"north": 6, "south": 30} and outcome.report.cross_validated == ("south",)
     assert outcome.report.best is None and outcome.best.number == 2  # six validation images choose no version
     weights = {json.loads(r.content["weight"]) for r in ledger_of(tmp_path / "north") if r.what == "update"}
@@ -194,7 +194,7 @@ def test_a_policy_without_cross_validation_also_keeps_the_validation_images_out_
 
 def test_an_approval_without_the_key_keeps_the_split_and_one_that_is_revoked_stops_the_folds(tmp_path):
     federation, approvals = Federation(tmp_path, policy={"approve": True}), Approvals(tmp_path / "north/private")
-    keys = AT_SITES | {"evaluate": {"alone": False}, "pause_s": 0, "rounds": ROUNDS | {"keep_sums": True}}
+    keys = AT_SITES | {"evaluate": JOINT_ONLY, "pause_s": 0, "rounds": ROUNDS | {"keep_sums": True}}
     asked = experiment(sites=("north", "south"), **keys)
     approvals.folder.mkdir(parents=True)
     approvals.approve(experiment_hash(asked.with_all_labels(False)))

@@ -23,6 +23,7 @@ from quorate.use.export._self_check import _take_copied_modules
 from quorate.workers.scoring._certifying import certifying_places, choosing_places
 from tests.support.export_formats import assert_export_as_recorded
 from tests.support.site_federation import TOY, Federation, command
+from tests.support.small_runs import JOINT_ONLY
 
 ROUNDS = {"versions": 6, "in_flight": 2, "quorum": 2, "floor": 2}
 
@@ -54,12 +55,28 @@ def run(backbone=TOY, **changes):
         "rounds": ROUNDS,
         "use_all_labels": False,  # test_cross_validation.py has the flags of a run with folds
     }
-    return quorate.run(asked | {"evaluate": {"error_rate": 0.1, "personal": True}} | changes, verbose=False)
+    return quorate.run(
+        asked | {"evaluate": {"error_rate": 0.1, "personal": True, "alone": False}} | changes, verbose=False
+    )
 
 
 @pytest.fixture(scope="module")
-def result():
-    return run()
+def validated_on():
+    """By owner, the number of validation images that the method got in the run `result`."""
+    return {}
+
+
+@pytest.fixture(scope="module")
+def result(validated_on):
+    train = Logistic.train
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Logistic, "train", lambda self, c: validated_on.update({c.name: len(c.val)}) or train(self, c))
+        return run()
+
+
+@pytest.fixture(scope="module")
+def exportable():
+    return run("tiny", evaluate={"error_rate": 0.2} | JOINT_ONLY)
 
 
 def owners_of(result):
@@ -84,22 +101,19 @@ def test_the_report_has_what_the_model_says_about_the_test_images(result):
 
 
 def test_a_run_says_so_if_no_temperature_is_enough():
-    result = run(method="zero_shot", rounds=ROUNDS | {"versions": 0}, evaluate={})
+    result = run(method="zero_shot", rounds=ROUNDS | {"versions": 0}, evaluate=JOINT_ONLY)
     found, files = result.details.reliability, sorted(Path("images/a").glob("*/*.png"))
     assert found.temperature == 16 and found.accuracy + 0.1 < found.confidence < found.uncalibrated - 0.2
     assert result.predict_proba(files).max(axis=1).mean() == pytest.approx(found.confidence, abs=0.03)
     assert result.verdicts[-1].startswith("the probabilities mislead")
 
 
-def test_no_image_both_chooses_and_certifies(monkeypatch):
-    seen, train = {}, Logistic.train
-    monkeypatch.setattr(Logistic, "train", lambda self, c: seen.update({c.name: len(c.val)}) or train(self, c))
-    result = run()
+def test_no_image_both_chooses_and_certifies(result, validated_on):
     asked, owners = owners_of(result)
     for name, owner in owners.clients.items():
         choosing, certifying = choosing_places(owner, owners, asked).tolist(), certifying_places(owner, owners).tolist()
-        assert sorted(choosing + certifying) == list(range(60)) and 15 < seen[name] == len(choosing) < 45
-    assert result.details.reliability.certifying == 120 - sum(seen.values())
+        assert sorted(choosing + certifying) == list(range(60)) and 15 < validated_on[name] == len(choosing) < 45
+    assert result.details.reliability.certifying == 120 - sum(validated_on.values())
 
 
 def with_patients(owners, patient_of):
@@ -138,8 +152,8 @@ def test_a_patient_with_a_training_image_certifies_nothing(result):
 
 
 def test_a_model_that_all_validation_images_chose_is_no_start_for_a_promise(result):
-    plain = run(name="plain", rounds=ROUNDS | {"versions": 1}, evaluate={})
-    again = {"rounds": ROUNDS | {"versions": 0}, "evaluate": {"error_rate": 0.1}}
+    plain = run(name="plain", rounds=ROUNDS | {"versions": 1}, evaluate=JOINT_ONLY)
+    again = {"rounds": ROUNDS | {"versions": 0}, "evaluate": {"error_rate": 0.1} | JOINT_ONLY}
     with pytest.raises(ConfigError, match="may have chosen that model"):
         run(start_from=str(plain.folder), **again)
     later = run(name="later", start_from=str(result.folder), **again)
@@ -184,7 +198,7 @@ def test_a_personal_model_notices_unfamiliar_images_and_promises_nothing(result)
 
 
 def test_another_method_is_calibrated_and_says_that_it_has_no_flag():
-    other = run(method="gda", rounds=ROUNDS | {"versions": 1}, evaluate={})
+    other = run(method="gda", rounds=ROUNDS | {"versions": 1}, evaluate=JOINT_ONLY)
     assert other.details.reliability.confidence and other.answers("black.png")[0]["unfamiliar"] is None
     assert "no flag for unfamiliar" in command("predict", str(other.folder), "black.png", "--plugin", TOY).output
     with pytest.raises(ConfigError, match="one model for all owners"):
@@ -192,8 +206,8 @@ def test_another_method_is_calibrated_and_says_that_it_has_no_flag():
 
 
 @pytest.mark.slow
-def test_python_the_export_and_onnx_give_the_same_flags(monkeypatch, capsys):
-    result = run("tiny", evaluate={"error_rate": 0.2, "personal": False})
+def test_python_the_export_and_onnx_give_the_same_flags(exportable, monkeypatch, capsys):
+    result = exportable
     files = [Path("black.png"), *sorted(Path("images/a").glob("*/1?.png"))]
     expected = [[answer[name] for answer in result.answers(files)] for name in ("unfamiliar", "unsure")]
     assert expected[0][0] and all(0 < sum(flags) < len(files) for flags in expected)
@@ -216,8 +230,8 @@ def test_python_the_export_and_onnx_give_the_same_flags(monkeypatch, capsys):
 
 
 @pytest.mark.slow
-def test_a_program_that_expects_one_output_gets_an_onnx_model_without_the_flags():
-    result, files = run("tiny"), sorted(Path("images/a").glob("*/1?.png"))
+def test_a_program_that_expects_one_output_gets_an_onnx_model_without_the_flags(exportable):
+    result, files = exportable, sorted(Path("images/a").glob("*/1?.png"))
     assert "add --onnx" in str(command("export", result.name, "--to", "single", "--single-output").exception)
     assert command("export", result.name, "--to", "single", "--onnx", "--single-output").exit_code == 0
     images = torch.stack([result.model.preprocess(file.read_bytes()) for file in files]).numpy()
@@ -233,7 +247,9 @@ def sums_of(outcome):
 
 @pytest.mark.parametrize("policy", [{"per_class": False}, {"min_count": 2}])
 def test_a_policy_keeps_the_sums_at_the_site(tmp_path, policy):
-    outcome = Federation(tmp_path, policy=policy).run(method={"name": "logistic"}, evaluate={"error_rate": 0.5})
+    outcome = Federation(tmp_path, policy=policy).run(
+        method={"name": "logistic"}, evaluate={"error_rate": 0.5} | JOINT_ONLY
+    )
     assert sums_of(outcome) == {"south"} and list(outcome.report.reliability.answers) == ["south"]
     assert outcome.report.reliability.left_out == ("north",)
 

@@ -7,6 +7,7 @@ import pytest
 
 import quorate
 from tests.support.api_experiments import asked
+from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import paint
 
 ROUNDS = {"versions": 5, "in_flight": 2, "quorum": 2, "floor": 2}
@@ -28,7 +29,7 @@ def first(tmp_path_factory):
 
 def on(root, **changes):
     data = {"params": {"root": str(Path(root).absolute())}, "partition": "by_domain"}
-    return asked(**{"data": data, "method": "logistic", "rounds": ROUNDS} | changes)
+    return asked(**{"data": data, "method": "logistic", "rounds": ROUNDS, "evaluate": JOINT_ONLY} | changes)
 
 
 def fewest_found(result):

@@ -17,10 +17,11 @@ from tests.support.api_experiments import TOY, asked
 from tests.support.findings import FINDINGS, write_table
 from tests.support.mini_clip import save_with_inner_blocks
 from tests.support.site_federation import Federation
+from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import experiment, paint
 
 ROUNDS = {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2}
-BRIEF = {"rounds": ROUNDS, "evaluate": {"alone": False}}
+BRIEF = {"rounds": ROUNDS, "evaluate": JOINT_ONLY}
 PLAIN_SPLIT = {"use_all_labels": False}
 """`scored` needs test images that no model has learned."""
 

@@ -12,26 +12,34 @@ from sklearn.datasets import load_digits
 import quorate
 from tests.support.label_check import as_at_sites
 from tests.support.site_federation import TOY, command
+from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import paint
 
 pytestmark = pytest.mark.slow
 
 
-@pytest.fixture(autouse=True)
-def _folder(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    paint(tmp_path / "painted", domains=("flat",), per_class=120)
-    for file in Path("painted").glob("*/*/*"):
+@pytest.fixture(scope="module")
+def images(tmp_path_factory):
+    root = tmp_path_factory.mktemp("exchanged")
+    for file in list(paint(root / "painted", domains=("flat",), per_class=120).glob("*/*/*")):
         owner = ("north", "south", "west")[int(file.stem) % 3]
         label = file.parent.name
         label = {"amber": "blue", "blue": "amber"}.get(label, label) if owner == "west" else label
-        (folder := Path("images", owner, label)).mkdir(parents=True, exist_ok=True)
+        (folder := root / "images" / owner / label).mkdir(parents=True, exist_ok=True)
         file.rename(folder / file.name)
+    return root / "images"
+
+
+@pytest.fixture(autouse=True)
+def _folder(images, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("images").symlink_to(images)
 
 
 def run(method, per_class=True, **data):
     asked = {"data": {"params": {"root": "images"}, "partition": "by_domain", **data}, "model": TOY, "method": method}
-    return quorate.run(asked, name="r", rounds={"versions": 4}, evaluate={"per_class": per_class}, verbose=False)
+    evaluate = JOINT_ONLY | {"per_class": per_class}
+    return quorate.run(asked, name="r", rounds={"versions": 4}, evaluate=evaluate, verbose=False)
 
 
 @pytest.mark.parametrize("has_features", [True, False])
@@ -67,7 +75,7 @@ def test_an_owner_whose_digits_are_turned_stops_nothing_and_the_score_holds_on_o
         return list(zip(turned, (f"d{digit}" for digit in digits.target[start::5]), strict=False))
 
     owners = {"plain": images(0, 0), "turned": images(4, 90)}
-    result = quorate.train(owners, backbone="small", evaluate={"alone": False, "personal": False}, verbose=False)
+    result = quorate.train(owners, backbone="small", evaluate=JOINT_ONLY, verbose=False)
     pictures, labels = zip(*images(1, 0), *images(2, 90), strict=True)
     on_others = fmean(map(eq, result.predict(list(pictures)), labels, strict=True))
     score = result.details.headline.score

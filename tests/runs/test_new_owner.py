@@ -18,6 +18,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.scores.visitors import MixCounts
 from tests.support.mini_clip import mini
 from tests.support.site_federation import TOY
+from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import paint
 
 __all__ = ["mini"]
@@ -68,8 +69,14 @@ def share_right(result, owner):
     return np.mean(np.array(result.predict(files(owner))) == [file.parent.name for file in files(owner)])
 
 
+@pytest.fixture(scope="module")
+def unmixed_runs():
+    """Runs without the mix, which the rules for the share do not touch."""
+    return {}
+
+
 @pytest.fixture
-def briefly(mini, monkeypatch):
+def briefly(mini, unmixed_runs, monkeypatch):
     monkeypatch.setattr(zero_shot_share, "LEAST_SKILL", -1)  # the weights are random
     monkeypatch.setattr(MixCounts, "bears", lambda *_: True)
 
@@ -79,8 +86,12 @@ def briefly(mini, monkeypatch):
         model = {"backbone": backbone, "inner_blocks": inner_blocks, "zero_shot_for_visitors": share}
         data = {"params": {"root": "images"}, "partition": "by_domain", "hold_out": ["striped"]}
         rounds = ONE_ROUND | ({"versions": 0} if method == "zero_shot" else {})
-        values = {"data": data, "model": model, "method": method, "rounds": rounds, "evaluate": {"alone": False}}
-        return quorate.run(values, verbose=False)
+        values = {"data": data, "model": model, "method": method, "rounds": rounds, "evaluate": JOINT_ONLY}
+        if share:
+            return quorate.run(values, verbose=False)
+        if str(values) not in unmixed_runs:
+            unmixed_runs[str(values)] = quorate.run(values, verbose=False)
+        return unmixed_runs[str(values)]
 
     return one_round
 

@@ -13,6 +13,7 @@ from quorate.learning.linear import personal_model
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.from_events.evaluations import Evaluations
 from tests.support.site_federation import Federation
+from tests.support.small_runs import JOINT_ONLY
 
 FRAMES = 20
 
@@ -53,7 +54,7 @@ def run(name, frames, owners=1, *, use_all_labels=True, **evaluate):
         "method": "logistic",
         "use_all_labels": use_all_labels,
         "rounds": {"versions": 8, "in_flight": owners, "quorum": owners, "floor": owners},
-        "evaluate": {"alone": False} | evaluate,
+        "evaluate": JOINT_ONLY | evaluate,
     }
     return quorate.run(asked, verbose=False)
 
@@ -89,7 +90,7 @@ def test_a_site_that_keeps_its_sums_calibrates_its_copy_on_patients(tmp_path, mo
     def temperature(name, frames):
         monkeypatch.chdir(tmp_path)
         federation = Federation(tmp_path / f"run-{name}", {"data": table(name, frames)}, policy={"per_class": False})
-        federation.run(method={"name": "logistic"})
+        federation.run(method={"name": "logistic"}, evaluate=JOINT_ONLY)
         assert not any(b"repeats" in message for message in federation.received["north"])
         assert any(b"repeats" in message for message in federation.received["south"]) == (frames > 1)
         monkeypatch.chdir(federation.root / "north")

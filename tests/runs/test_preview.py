@@ -25,11 +25,12 @@ from quorate.schemas.from_events._image_sets import digests
 from quorate.schemas.scores.central_test import CENTRAL_TEST
 from tests.support.hospitals import BACKBONE, SITES, federated
 from tests.support.objectives import command
+from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import paint
 from tests.support.videos import film
 
 slow = pytest.mark.slow
-QUICK = {"model": {"backbone": BACKBONE}, "rounds": {"versions": 2}, "evaluate": {"every": 0}}
+QUICK = {"model": {"backbone": BACKBONE}, "rounds": {"versions": 2}, "evaluate": JOINT_ONLY}
 
 
 @pytest.fixture(autouse=True)

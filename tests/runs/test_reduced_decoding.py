@@ -19,6 +19,7 @@ from quorate.learning.inference._from_bytes import pixels_of
 from quorate.models.open_clip import OpenClip
 from quorate.pixels.decoding_processes import DecodingProcesses
 from tests.support.mini_clip import save_with_inner_blocks
+from tests.support.small_runs import JOINT_ONLY
 
 LARGE, SMALL = Path("images/cat/0.jpg"), Path("images/cat/1.jpg")
 
@@ -46,6 +47,7 @@ def run(reduced, weights="vit", **changes):
         "model": {"backbone": {"name": "open_clip", "params": params}, "inner_blocks": True},
         "method": "logistic",
         "rounds": {"versions": 1, "in_flight": 1, "quorum": 1, "floor": 1},
+        "evaluate": JOINT_ONLY,
     }
     return quorate.run(experiment | changes, verbose=False)
 

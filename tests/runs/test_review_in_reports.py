@@ -17,11 +17,13 @@ from quorate.schemas.experiment import Data
 from quorate.schemas.messages import Description
 from quorate.schemas.scores.review import Review, ReviewCounts
 from quorate.use.export import model_card
+from tests.support import patients
 from tests.support.card_data import DESCRIBED, event, told
 from tests.support.findings import LOGISTIC, write_table
 from tests.support.late_site import go
-from tests.support.patients import boats_and_fish, draw, experiment, said, write_csv
+from tests.support.patients import boats_and_fish, draw, said, write_csv
 from tests.support.site_federation import TOY, Federation, site_in
+from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import paint
 from tests.support.worker_bench import Bench
 
@@ -32,6 +34,10 @@ REVIEWED = {"params": {"root": "images"}, "corrections": "fixed.csv"}
 @pytest.fixture(autouse=True)
 def _here(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+
+
+def experiment(**changes):
+    return patients.experiment(evaluate=JOINT_ONLY, **changes)
 
 
 def counts_of(data):
@@ -136,7 +142,9 @@ def test_with_several_labels_an_emptied_row_is_a_change():
     rows = [(f"data/0-{number}.png", "") for number, has in enumerate(truth) if has.any()][:3]
     data = {"name": "csv", "params": {"file": "data/labels.csv", "label_columns": ["boat", "fish", "star"]}}
     data["corrections"] = write_csv("fixed.csv", "path,labels", rows)
-    report = quorate.run(LOGISTIC | {"name": "r", "data": data, "rounds": {"versions": 2}}, verbose=False).details
+    report = quorate.run(
+        LOGISTIC | {"name": "r", "data": data, "rounds": {"versions": 2}}, evaluate=JOINT_ONLY, verbose=False
+    ).details
     assert run_document.worries(report)[0] == (
         "the AUC may be too high: a review has changed the labels of 3 of 40 tested images"
     )
@@ -153,7 +161,7 @@ def test_images_that_a_given_split_keeps_for_training_do_not_count():
 
 def test_a_site_sends_its_counts_and_has_them_in_its_own_report(tmp_path, monkeypatch):
     review_north(tmp_path)
-    report = Federation(tmp_path, data=REVIEWED).run().report
+    report = Federation(tmp_path, data=REVIEWED).run(evaluate=JOINT_ONLY).report
     assert report.review == Review(tested=6 + 6, changed=4, left_out=2)  # each site tests two images of each class
     monkeypatch.chdir(tmp_path / "north")
     own = "a review has changed the labels of 4 of 6 tested images, and left out 2 of the images"
@@ -181,7 +189,7 @@ def test_a_description_that_withholds_the_counts_does_not_show_whether_there_are
 
 def test_a_report_names_the_site_that_has_not_said_whether_it_had_a_review(tmp_path):
     review_north(tmp_path)
-    report = Federation(tmp_path, data=REVIEWED, policy={"per_class": False}).run().report
+    report = Federation(tmp_path, data=REVIEWED, policy={"per_class": False}).run(evaluate=JOINT_ONLY).report
     assert report.review == Review(tested=6, changed=0, left_out=0, unknown=("north",))
     assert "it is unknown whether a review has shaped the test at north" in next(verdicts(report))
     assert "review" not in "".join(run_screen.summary_lines(report, Path("elsewhere"), 80))

@@ -12,6 +12,7 @@ from tests.support.chosen_images import NAMES, Row, batches, labelled
 from tests.support.objectives import command
 from tests.support.reading import read_table
 from tests.support.site_federation import TOY, Federation
+from tests.support.small_runs import JOINT_ONLY
 
 PIXELS = "benchmarks.point_data:Pixels"
 MEMORY = {"name": "logistic", "params": {"penalties": [1e-4], "whitened_penalties": [], "priors": [0]}}
@@ -94,14 +95,14 @@ def test_an_own_model_learns_from_chosen_images_and_never_validates_on_them(chan
 @pytest.mark.slow
 def test_the_score_of_a_few_random_images_comes_with_its_count_and_interval():
     labelled("a/north", [row._replace(shows="") for row in with_wrong_labels()])
-    overall = run(**FOLDS, rounds={"versions": 1}).details.overall
+    overall = run(**FOLDS, rounds={"versions": 1}, evaluate=JOINT_ONLY).details.overall
     assert f"{100 * overall.right / 12:.1f} % on 12 test images" in " ".join(command("report", "r").split())
 
 
 @pytest.mark.slow
 def test_without_the_column_these_images_lower_the_score():
     two_owners(columns="path,label")
-    result = run(**FOLDS)
+    result = run(**FOLDS, evaluate=JOINT_ONLY)
     assert images_tested(result) == 120 and result.accuracy < 0.85
 
 
@@ -121,7 +122,7 @@ def test_no_score_comes_from_a_model_that_has_learned_a_chosen_copy(has_folds):
     assert known.scores.images == 40 and (known.scores.accuracy.value > 0.9 or not has_folds)
     everything = [row._replace(selection="random") for row in rows]
     two_owners(everything, everything)
-    later = run("second", PIXELS, start_from="first", **changes)
+    later = run("second", PIXELS, start_from="first", **changes | {"evaluate": JOINT_ONLY})
     assert images_tested(later) == 2 * images_tested(result) and later.accuracy <= 0.75
 
 
@@ -142,7 +143,7 @@ def test_owners_with_no_or_few_random_images_train_and_the_report_says_why_they_
     two_owners(
         [row._replace(selection="random") for row in chosen[:random_in_north]] + chosen[random_in_north:], chosen
     )
-    report = run(**changes).details
+    report = run(**changes, rounds=asked()["rounds"] | {"versions": 2}).details
     assert report.accuracy.final["south"] is None and "south" in report.untested.chosen
     assert (report.accuracy.final["north"] is None) == ("north" in report.untested.owners)
     assert "south" not in report.cross_validated and not report.left_out
@@ -152,7 +153,7 @@ def test_owners_with_no_or_few_random_images_train_and_the_report_says_why_they_
 def test_compare_sums_up_seeds_that_keep_other_numbers_of_chosen_images_out_of_training():
     rows = batches(60, patients=23)
     two_owners(rows, [row._replace(group=f"s{row.group}") for row in rows], "path,label,group,selection")
-    results = [run(f"r{seed}", method="fedavg", seed=seed) for seed in range(3)]
+    results = [run(f"r{seed}", method="fedavg", seed=seed, evaluate=JOINT_ONLY) for seed in range(3)]
     comparison = quorate.compare(results)
     assert len(comparison.groups) == 1 and not any("other data" in note for note in comparison.notes)
 
@@ -178,7 +179,7 @@ def test_the_commands_for_a_finished_model_score_only_random_images():
     two_owners()
     Path("r.yaml").write_text(json.dumps(asked(backbone="tiny", **FOLDS)))
     assert "24 of the 120" in command("check", "r.yaml")
-    result = run("r", "tiny", **FOLDS)
+    result = run("r", "tiny", **FOLDS, evaluate=JOINT_ONLY)
     command("export", "r", "--to", "exported")
     assert "A model chose 96" in Path("exported/README.md").read_text()
     table = labelled("new", with_wrong_labels(100))
