@@ -94,6 +94,7 @@ def test_a_slow_site_is_in_every_opening_round_of_noisy_steps_and_loses_no_updat
 
 @pytest.mark.slow
 def test_nobody_spends_while_a_site_still_encodes(sites):
+    sites.is_scripted = True
     sites.troubles = [Work("south", "encode", seconds=200)]
     outcome = sites.run(private(model={"backbone": SLOW_BACKBONE}))
     assert members(outcome) == [set(FOUR)] * VERSIONS
@@ -102,6 +103,7 @@ def test_nobody_spends_while_a_site_still_encodes(sites):
 @pytest.mark.slow
 @pytest.mark.parametrize(("named", "dead"), [(FOUR, FOUR[2:]), (FOUR[:3], FOUR[2:3]), (FOUR[:2], FOUR[1:2])], ids=len)
 def test_dead_sites_neither_pause_nor_end_the_run(sites, named, dead):
+    sites.is_scripted = True
     sites.troubles = [Crash(site, "train", 3) for site in dead]
     outcome = sites.run(private(named))
     assert (outcome.report.status, outcome.report.version) == ("finished", VERSIONS)
@@ -112,6 +114,7 @@ def test_dead_sites_neither_pause_nor_end_the_run(sites, named, dead):
 
 @pytest.mark.slow
 def test_one_of_a_pair_does_not_begin_alone(sites):
+    sites.is_scripted = True
     sites.troubles = [Trouble("north", "describe", seconds=700)]
     outcome = sites.run(private(FOUR[:2]))
     assert members(outcome) == [set(FOUR[:2])] * VERSIONS

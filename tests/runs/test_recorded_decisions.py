@@ -1,13 +1,13 @@
 """The engine decides as decisions.txt says. If that is meant to change, the failing test prints the new record.
 
 A record has a line for each second in which something was decided. `v2 of ENW` lacks south.
-Each trouble meets every kind of run.
+With scripted workers, each trouble meets every kind of run. Real workers meet each trouble once, in the same record.
 """
 
 import contextlib
 import json
 from dataclasses import replace
-from itertools import groupby
+from itertools import cycle, groupby
 from pathlib import Path
 
 import pytest
@@ -114,9 +114,20 @@ def decisions(sites, trouble, run, act=""):
     yield f"       {len(sites.sent)} tasks"
 
 
+def assert_as_recorded(case, sites):
+    found = "\n".join([case, *decisions(sites, *case.split())])
+    recorded = {record.partition("\n")[0]: record for record in RECORD.read_text().strip().split("\n\n")}
+    assert found == recorded.get(case), f"the record would now be:\n{found}"
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("case", list(cases()))
 def test_the_engine_decides_as_recorded(case, ticking):
-    found = "\n".join([case, *decisions(ticking, *case.split())])
-    recorded = {record.partition("\n")[0]: record for record in RECORD.read_text().strip().split("\n\n")}
-    assert found == recorded.get(case), f"the record would now be:\n{found}"
+    ticking.is_scripted = "same-members" not in case  # that demand comes from a real site's policy
+    assert_as_recorded(case, ticking)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("case", [f"{trouble} {run}" for trouble, run in zip(TROUBLES, cycle(RUNS), strict=False)])
+def test_real_workers_lead_to_the_same_decisions(case, ticking):
+    assert_as_recorded(case, ticking)

@@ -1,4 +1,7 @@
-"""A run ends when its model has settled, goes on beside a slow site, and gives up an offline one. In virtual time."""
+"""A run ends when its model has settled, goes on beside a slow site, and gives up an offline one.
+
+The workers are scripted, except where a test reads their scores or their files.
+"""
 
 import json
 from math import inf
@@ -18,7 +21,17 @@ from quorate.schemas.experiment import START_S, Experiment
 from quorate.schemas.migrations import experiments
 from quorate.workers.governance._run_files import has_seen_end
 from tests.support.embedded import Killed, run
-from tests.support.hospitals import BACKBONE, PENDING, SITES, Federation, Trouble, assert_sites_survive_crashes, painted
+from tests.support.hospitals import (
+    BACKBONE,
+    JOINT_ONLY,
+    PENDING,
+    SITES,
+    Federation,
+    Trouble,
+    assert_sites_survive_crashes,
+    painted,
+    scripted,
+)
 from tests.support.objectives import FOR_CLASSES
 from tests.support.small_runs import PARAMS, events
 
@@ -30,7 +43,8 @@ ENCODING = {"code": "client", "pending": True, "cause": "still encoding", "messa
 
 
 def joint(rounds=SETTLING, **changes):
-    return read({"sites": SITES, "model": BACKBONE, "method": "logistic", "rounds": rounds} | changes, "r", {})
+    document = {"sites": SITES, "model": BACKBONE, "method": "logistic", "rounds": rounds, "use_all_labels": False}
+    return read(document | changes | {"evaluate": JOINT_ONLY | changes.get("evaluate", {})}, "r", {})
 
 
 def rounds_for(method):
@@ -54,31 +68,33 @@ def images(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def healthy(images, tmp_path_factory):
-    return Federation(tmp_path_factory.mktemp("healthy"), images).run(joint())
+    return scripted(tmp_path_factory.mktemp("healthy"), images).run(joint())
 
 
 # --- the end
 
 
-def test_a_run_ends_with_the_first_small_change_and_has_the_result_of_so_many_versions(images, tmp_path, healthy):
-    *before, last = (e.facts["change"] for e in events(healthy.events, "closed"))
-    assert (healthy.report.status, healthy.report.reason) == ("finished", Stop.SETTLED.words())
-    assert last < SETTLING["tolerance"] <= min(before) and 3 < healthy.report.version < 10
-    every_version = {"versions": healthy.report.version, "tolerance": None}
-    planned = Federation(tmp_path, images).run(joint(WAITING | every_version)).report
+def test_a_run_ends_with_the_first_small_change_and_has_the_result_of_so_many_versions(images, tmp_path):
+    usual = {"use_all_labels": "auto", "evaluate": {"alone": True, "personal": True}}
+    settled = Federation(tmp_path / "settled", images).run(joint(**usual))
+    *before, last = (e.facts["change"] for e in events(settled.events, "closed"))
+    assert (settled.report.status, settled.report.reason) == ("finished", Stop.SETTLED.words())
+    assert last < SETTLING["tolerance"] <= min(before) and 3 < settled.report.version < 10
+    assert has_seen_end(tmp_path / "settled/east", "r")
+    every_version = {"versions": settled.report.version, "tolerance": None}
+    planned = Federation(tmp_path, images).run(joint(WAITING | every_version, **usual)).report
     assert planned.benefit and planned.reliability
     for part in ("adapter_sha256", "accuracy", "benefit", "reliability"):
-        assert getattr(healthy.report, part) == getattr(planned, part)
+        assert getattr(settled.report, part) == getattr(planned, part)
 
 
 @pytest.mark.slow
 def test_a_settled_run_goes_on_with_a_lower_tolerance_or_another_site(images, tmp_path, healthy):
-    sites, finer = Federation(tmp_path, images), SETTLING | {"tolerance": 0.005, "keep_sums": True}
+    sites, finer = scripted(tmp_path, images), SETTLING | {"tolerance": 0.005, "keep_sums": True}
     sites.run(joint(SETTLING | {"keep_sums": True}))
-    assert has_seen_end(tmp_path / "east", "r")
     longer = sites.run(joint(finer)).report
     assert longer.version > healthy.report.version
-    assert longer.adapter_sha256 == Federation(tmp_path / "at once", images).run(joint(finer)).report.adapter_sha256
+    assert longer.adapter_sha256 == scripted(tmp_path / "at once", images).run(joint(finer)).report.adapter_sha256
     assert counted(sites.run(joint(finer, sites=(*SITES, "west"))), "west") >= 3
 
 
@@ -101,7 +117,7 @@ def test_only_logistic_with_inner_blocks_and_a_tolerance_takes_longer_steps(roun
 @pytest.mark.slow
 def test_the_report_counts_all_bytes_of_large_masked_sums(images, tmp_path):
     params = dict.fromkeys(("penalties", "whitened_penalties", "priors"), tuple(n / 10 for n in range(1, 9)))
-    large = {"method": {"name": "logistic", "params": params}, "use_all_labels": False}
+    large = {"method": {"name": "logistic", "params": params}}
     plain, masked = (
         Federation(tmp_path / str(masks), images).run(joint({"versions": 1}, secure_aggregation=masks, **large)).report
         for masks in (False, True)
@@ -115,14 +131,14 @@ def test_the_report_counts_all_bytes_of_large_masked_sums(images, tmp_path):
 
 def test_sites_that_answer_within_the_grace_period_give_the_same_bytes(images, tmp_path, healthy):
     """The quorum takes 0.5 s, so the grace period ends after 0.1 s more than twice that."""
-    outcome = Federation(tmp_path, images, seconds={"east": 0.9, "south": 0.5}).run(joint())
+    outcome = scripted(tmp_path, images, seconds={"east": 0.9, "south": 0.5}).run(joint())
     assert outcome.report.adapter_sha256 == healthy.report.adapter_sha256
 
 
 @pytest.mark.parametrize("seconds", [20, pytest.param(300, marks=pytest.mark.slow)])
 def test_the_others_go_on_and_a_slow_site_still_counts_and_is_scored(images, tmp_path, seconds):
-    sites = Federation(tmp_path, images, seconds={"south": seconds})
-    outcome = sites.run(joint(evaluate={"every": 2}))
+    sites = Federation(tmp_path, images, seconds={"south": seconds}, is_scripted=seconds > DEADLINE_S)
+    outcome = sites.run(joint(evaluate={"every": 2}, use_all_labels="auto"))
     assert outcome.report.reason == Stop.SETTLED.words() and scored(outcome) == set(SITES)
     assert 3 <= counted(outcome, "south") < counted(outcome, "east")
     assert not events(outcome.events, "lost", "retried", "offline", "paused")
@@ -133,7 +149,7 @@ def test_the_others_go_on_and_a_slow_site_still_counts_and_is_scored(images, tmp
 @pytest.mark.slow
 @pytest.mark.parametrize(("method", "versions"), [("logistic", 4), ("fedclip", 4), ("fedclip", 12)])
 def test_the_others_do_not_use_up_the_versions_of_a_slow_site(images, tmp_path, method, versions):
-    outcome = Federation(tmp_path, images, seconds={"south": 25}).run(
+    outcome = scripted(tmp_path, images, seconds={"south": 25}).run(
         joint(rounds_for(method) | {"versions": versions}, method=method)
     )
     assert counted(outcome, "south") >= 3 and not events(outcome.events, "lost", "rejected")
@@ -143,7 +159,7 @@ def test_the_others_do_not_use_up_the_versions_of_a_slow_site(images, tmp_path, 
 @pytest.mark.parametrize("kind", ["describe", "train"])
 def test_a_site_is_waited_for_while_it_encodes(images, tmp_path, kind):
     encoding = Trouble("south", kind, 0, 1500, ENCODING)
-    outcome = Federation(tmp_path, images, [encoding], seconds={"south": 0}).run(joint())
+    outcome = scripted(tmp_path, images, [encoding], seconds={"south": 0}).run(joint())
     assert counted(outcome, "south") >= 3 and scored(outcome) == set(SITES)
 
 
@@ -156,7 +172,7 @@ def test_a_site_that_keeps_failing_or_never_approves_does_not_hold_the_run(
     images, tmp_path, *, kind, failure, method, reason
 ):
     report = (
-        Federation(tmp_path, images, [Trouble("south", kind, 0, inf, failure)])
+        scripted(tmp_path, images, [Trouble("south", kind, 0, inf, failure)])
         .run(joint(rounds_for(method), method=method))
         .report
     )
@@ -167,7 +183,7 @@ def test_a_site_that_keeps_failing_or_never_approves_does_not_hold_the_run(
 @pytest.mark.parametrize("failure", [{"code": "client", "message": "no"}, PENDING])
 def test_a_slower_site_counts_again_after_several_failures(images, tmp_path, failure):
     speeds = {"east": 8, "north": 8, "south": 12}
-    sites = Federation(tmp_path, images, [Trouble("south", "train", 1, 25, failure)], seconds=speeds)
+    sites = scripted(tmp_path, images, [Trouble("south", "train", 1, 25, failure)], seconds=speeds)
     synchronous = joint(WAITING | {"versions": 8, "quorum": 3}, method="fedclip")
     assert counted(sites.run(synchronous), "south") == 6
 
@@ -178,33 +194,33 @@ def test_a_slower_site_counts_again_after_several_failures(images, tmp_path, fai
 )
 def test_a_late_approval_or_one_failure_does_not_exclude_a_slow_site(images, tmp_path, kind, seconds, failure):
     speeds = {"east": 8, "north": 8, "south": 20}
-    outcome = Federation(tmp_path, images, [Trouble("south", kind, 0, seconds, failure)], seconds=speeds).run(joint())
+    outcome = scripted(tmp_path, images, [Trouble("south", kind, 0, seconds, failure)], seconds=speeds).run(joint())
     assert counted(outcome, "south") >= 3
 
 
 @pytest.mark.slow
 def test_a_quorum_of_all_sites_waits_for_a_slow_one_and_loses_nothing(images, tmp_path):
     made = joint(WAITING | {"versions": 5, "quorum": 3}, method="fedclip")
-    slow = Federation(tmp_path / "slow", images, seconds={"south": 90}).run(made).report
-    assert slow.adapter_sha256 == Federation(tmp_path / "healthy", images).run(made).report.adapter_sha256
+    slow = scripted(tmp_path / "slow", images, seconds={"south": 90}).run(made).report
+    assert slow.adapter_sha256 == scripted(tmp_path / "healthy", images).run(made).report.adapter_sha256
 
 
 @pytest.mark.slow
 def test_a_site_that_joins_the_only_round_counts_in_it(images, tmp_path):
-    sites = Federation(tmp_path, images, [Trouble("south", "describe", 0, 45)], seconds={"south": 5})
+    sites = scripted(tmp_path, images, [Trouble("south", "describe", 0, 45)], seconds={"south": 5})
     assert counted(sites.run(joint(WAITING | {"versions": 1}, method="ridge")), "south") == 1
 
 
 @pytest.mark.slow
 def test_other_variants_leave_a_slow_site_its_versions(images, tmp_path):
-    sites = Federation(tmp_path, images, seconds={"east": 1, "north": 1, "south": 25})
+    sites = scripted(tmp_path, images, seconds={"east": 1, "north": 1, "south": 25})
     outcome = sites.run(joint({"versions": 12, "min_updates": 9}, method="user_centric"))  # three for each stream
     assert sum("south" in e.facts["weights"] for e in events(outcome.events, "closed")) >= 3
 
 
 @pytest.mark.slow
 def test_a_worker_that_takes_no_task_is_waited_for_only_once(images, tmp_path):
-    report = Federation(tmp_path, images, [Trouble("south", "train", 1, inf)], seconds={"south": 0}).run(joint()).report
+    report = scripted(tmp_path, images, [Trouble("south", "train", 1, inf)], seconds={"south": 0}).run(joint()).report
     assert (
         report.reason == Stop.SETTLED.words() and report.virtual_seconds <= joint().rounds.task_ttl_s + 2 * DEADLINE_S
     )
@@ -223,7 +239,7 @@ def test_a_slow_owner_has_ten_deadlines(images, tmp_path, seconds, counts):
 
 @pytest.mark.slow
 def test_no_crash_loses_an_update_of_a_slow_site(images, tmp_path, sweep):
-    assert_sites_survive_crashes(lambda root: Federation(root, images, seconds={"south": 25}), joint(), tmp_path, sweep)
+    assert_sites_survive_crashes(lambda root: scripted(root, images, seconds={"south": 25}), joint(), tmp_path, sweep)
 
 
 # --- offline sites
@@ -237,15 +253,19 @@ def test_an_offline_site_costs_about_one_deadline(images, tmp_path, healthy, *, 
     rounds = rounds_for(method) | {"versions": 6} if waits else BY_DEADLINE
     last = healthy.report.version if method == "logistic" and waits else 6
     dead = Trouble("east", kind, {"train": 1, "evaluate": last}.get(kind, 0), inf)
-    outcome = Federation(tmp_path, images, [dead]).run(joint(rounds, method=method))
+    outcome = scripted(tmp_path, images, [dead]).run(joint(rounds, method=method))
     assert outcome.report.status == "finished" and scored(outcome) == {"north", "south"}
     kept_s = RETURN_S if kind == "init" else 2  # the start gives it a deadline, then the rounds expect it
     assert outcome.report.virtual_seconds <= DEADLINE_S + kept_s and not events(outcome.events, "paused")
 
 
+def traits_of(name):
+    return plugins.plugin_class(FAMILIES["method"], name).traits
+
+
 def at_sites(name):
     """Whether the method can train here, where there is no pool and the backbone has no text tower."""
-    traits = plugins.plugin_class(FAMILIES["method"], name).traits
+    traits = traits_of(name)
     return name != "promptfl" and traits.trains and not (traits.pools or traits.needs_public)
 
 
@@ -253,7 +273,8 @@ def at_sites(name):
 @pytest.mark.parametrize("name", list(filter(at_sites, FOR_CLASSES)))
 def test_it_does_with_every_method(images, tmp_path, name):
     made = joint(rounds_for(name) | {"versions": 6}, method={"name": name, "params": PARAMS.get(name, {})})
-    outcome = Federation(tmp_path, images, [Trouble("south", "train", 1, inf)]).run(made)
+    sites = Federation(tmp_path, images, [Trouble("south", "train", 1, inf)], is_scripted=traits_of(name).cached)
+    outcome = sites.run(made)
     assert outcome.report.status == "finished" and scored(outcome) == {"east", "north"}
     assert outcome.report.virtual_seconds <= DEADLINE_S + 2
 
@@ -280,13 +301,13 @@ def test_a_site_that_returns_after_the_end_gets_the_settled_model(images, tmp_pa
 @pytest.mark.slow
 def test_a_site_that_is_busy_with_another_run_is_not_offline(images, tmp_path):
     busy = Trouble("south", "evaluate", 6, 5 * DEADLINE_S)
-    assert scored(Federation(tmp_path, images, [busy], seconds={"south": 0}).run(joint(BY_DEADLINE))) == set(SITES)
+    assert scored(scripted(tmp_path, images, [busy], seconds={"south": 0}).run(joint(BY_DEADLINE))) == set(SITES)
 
 
 @pytest.mark.slow
 def test_after_an_outage_of_all_sites_only_the_dead_one_is_given_up(images, tmp_path):
     away = {"east": 1000, "north": 1000, "south": 1030, "west": inf}
-    sites = Federation(tmp_path, images, [Trouble(site, "evaluate", 6, seconds) for site, seconds in away.items()])
+    sites = scripted(tmp_path, images, [Trouble(site, "evaluate", 6, seconds) for site, seconds in away.items()])
     outcome = sites.run(joint(BY_DEADLINE, sites=tuple(away)))
     assert scored(outcome) == set(SITES) and outcome.report.virtual_seconds == away["south"] + DEADLINE_S
 
@@ -294,7 +315,7 @@ def test_after_an_outage_of_all_sites_only_the_dead_one_is_given_up(images, tmp_
 @pytest.mark.slow
 def test_a_chosen_start_s_also_holds_for_offline_sites(images, tmp_path):
     needs_all = joint(BY_DEADLINE | {"quorum": 3}, start_s=900)
-    outcome = Federation(tmp_path, images, [Trouble("south", "describe", 0, 700)]).run(needs_all)
+    outcome = scripted(tmp_path, images, [Trouble("south", "describe", 0, 700)]).run(needs_all)
     assert outcome.commit.began == 700
 
 
@@ -304,7 +325,7 @@ def test_three_masked_sites_pause_for_one_and_can_be_told_to_finish(images, tmp_
             assert event.facts["sites"] == ["south"]
             FileState(tmp_path / "state").flag("r", "finish")
 
-    made = joint(SETTLING | {"versions": 3}, secure_aggregation=True, evaluate={"every": 1})
+    made = joint(SETTLING | {"versions": 3}, secure_aggregation=True, evaluate={"every": 1, "alone": True})
     outcome = Federation(tmp_path, images, [Trouble("south", "train", 2, inf)]).run(made, watch=finish)
     report = outcome.report
     assert (report.status, report.reason, report.version) == ("finished", Stop.ON_REQUEST.words(), 2)
@@ -314,7 +335,7 @@ def test_three_masked_sites_pause_for_one_and_can_be_told_to_finish(images, tmp_
 
 @pytest.mark.slow
 def test_they_do_not_pause_for_one_that_only_owes_its_last_scores(images, tmp_path):
-    made = joint(SETTLING | {"versions": 3}, secure_aggregation=True, evaluate={"every": 1})
+    made = joint(SETTLING | {"versions": 3}, secure_aggregation=True, evaluate={"every": 1, "alone": True})
     outcome = Federation(tmp_path, images, [Trouble("south", "evaluate", 3, inf)]).run(made)
     report = outcome.report
     assert (report.status, report.version, report.virtual_seconds) == ("finished", 3, RETURN_S)
@@ -329,7 +350,7 @@ def test_a_paused_run_takes_a_lower_floor_unless_its_masks_rest_on_it(images, tm
             raise Killed
 
     sites, rounds = (
-        Federation(tmp_path, images, [Trouble("south", "train", 1, inf)]),
+        scripted(tmp_path, images, [Trouble("south", "train", 1, inf)]),
         BY_DEADLINE | {"quorum": 3, "floor": 3},
     )
     with pytest.raises(Killed):
@@ -378,7 +399,7 @@ def test_the_counts_follow_the_sites(rounds, sites, changes, counts):
     [({}, 2), ({"privacy": {"epsilon": 3, "unit": "client"}}, 3), ({"secure_aggregation": True}, 3)],
 )
 def test_a_protected_simulation_keeps_the_quorum_of_all_three_owners(changes, quorum):
-    data = {"name": "shapes", "partition": {"name": "iid", "params": {"clients": 3}}}
+    data = {"name": "shapes", "params": {"per_class": 3}, "partition": {"name": "iid", "params": {"clients": 3}}}
     assert joint(WAITING, sites=None, data=data, method="fedclip", **changes).rounds.quorum == quorum
 
 
