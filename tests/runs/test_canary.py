@@ -33,6 +33,7 @@ CANARIES, IMAGES_EACH, REPEATS, VERSIONS = 60, 3, 3, 5
 MARGIN = 1.2
 """The estimate has a relative standard error of about 3 %."""
 
+UNSCORED = {"every": 0, "final": False}
 CASES = {
     "logistic": {"method": "logistic"},
     "shared noise": {"method": "logistic", "secure_aggregation": True, "sites": ["north", "south", "east"]},
@@ -63,7 +64,7 @@ class Coordinator:
 
     def run(self, root: Path, data: dict[str, dict]) -> list[Tensors]:
         """Return north's stored updates, each times its weight. With masks, return the sums."""
-        asked = {"sites": ["north", "south"], "model": BACKBONE, "privacy": {"epsilon": 8}, "evaluate": {"every": 0}}
+        asked = {"sites": ["north", "south"], "model": BACKBONE, "privacy": {"epsilon": 8}, "evaluate": UNSCORED}
         made, sums = read(asked | {"rounds": {"versions": VERSIONS}} | self.keys, "r", {}), list[Tensors]()
         kind = type(plan(made).method)
         merge = kind.merge
@@ -74,7 +75,8 @@ class Coordinator:
                 self.models.append(merge(method, state, folded, server_lr))
             return self.models[len(sums) - 1]
 
-        sites = Federation(root, root, settings={site: self._site(root, site, data[site]) for site in made.sites})
+        settings = {site: self._site(root, site, data[site]) for site in made.sites}
+        sites = Federation(root, root, settings=settings, cache=root.with_name("cache"))
         with patch.object(FileBlobs, "delete"), patch.object(kind, "merge", repeat):
             spent = sites.run(made).report.privacy
         self.mu = 1 / get_sigma_gaussian(spent.epsilon, spent.delta)

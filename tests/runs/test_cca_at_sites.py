@@ -19,7 +19,7 @@ from quorate.reports import run_document
 from quorate.schemas.causes import Stop
 from quorate.schemas.errors import ConfigError
 from tests.support.four_sites import FOUR
-from tests.support.hospitals import Federation, Trouble
+from tests.support.hospitals import JOINT_ONLY, Federation, Trouble
 from tests.support.objectives import command
 from tests.support.scenes import draw_scenes
 from tests.support.sum_observer import Observer
@@ -37,16 +37,18 @@ def table(tmp_path_factory):
     return whole
 
 
+def federation(table, root):
+    params = {site: {"file": str(table.with_stem(site)), "columns": {"caption": "caption"}} for site in FOUR}
+    settings = {site: {"data": {"name": "csv", "params": params[site]}} for site in FOUR}
+    return Federation(root, table.parent, settings=settings, cache=table.with_name("cache"))
+
+
 @pytest.fixture
 def sites(table, tmp_path):
-    params = {site: {"file": str(table.with_stem(site)), "columns": {"caption": "caption"}} for site in FOUR}
-    return Federation(
-        tmp_path, table.parent, settings={s: {"data": {"name": "csv", "params": params[s]}} for s in FOUR}
-    )
+    return federation(table, tmp_path)
 
 
-@pytest.fixture
-def sums(monkeypatch):
+def watch_sums(monkeypatch):
     """The server's sums after each merge."""
     found, merge = [], Cca.merge
 
@@ -59,24 +61,36 @@ def sums(monkeypatch):
     return found
 
 
+@pytest.fixture
+def sums(monkeypatch):
+    return watch_sums(monkeypatch)
+
+
+@pytest.fixture(scope="module")
+def healthy(table, tmp_path_factory):
+    """The report and the last sums of a run without troubles, and with all defaults."""
+    with pytest.MonkeyPatch.context() as patch:
+        sums = watch_sums(patch)
+        return federation(table, tmp_path_factory.mktemp("healthy")).run(joint(evaluate={})).report, sums[-1]
+
+
 def joint(**changes):
-    document = {"sites": FOUR, "model": "tiny", "method": "cca", "objective": "captions"}
+    document = {"sites": FOUR, "model": "tiny", "method": "cca", "objective": "captions", "evaluate": JOINT_ONLY}
     return read(document | changes, "r", {})
 
 
-def test_two_rounds_beat_zero_shot(sites, sums):
-    report = sites.run(joint()).report
+def test_two_rounds_beat_zero_shot(healthy):
+    report, sums = healthy
     assert (report.status, report.reason, report.version) == ("finished", Stop.SETTLED.words(), 2)
-    assert (sums[-1][TRAIN][-1], sums[-1][VAL][-1], sums[-1][GAINS][0, 0]) == (160, 80, 80)
+    assert (sums[TRAIN][-1], sums[VAL][-1], sums[GAINS][0, 0]) == (160, 80, 80)
     assert report.accuracy.mean > fmean(report.accuracy.zero_shot.values()) + 0.05
 
 
 @slow
 @pytest.mark.parametrize("masks", [False, True])
 @pytest.mark.parametrize("trouble", ["slow", "late", "restart"])
-def test_a_delay_changes_nothing(sites, sums, masks, trouble):
-    sites.run(joint(), name="healthy")
-    healthy, experiment = sums[-1], joint(secure_aggregation=masks)
+def test_a_delay_changes_nothing(healthy, sites, sums, masks, trouble):
+    experiment = joint(secure_aggregation=masks)
     if trouble == "restart":
         sites.stop_at(experiment, 1)
     elif trouble == "late":
@@ -85,8 +99,7 @@ def test_a_delay_changes_nothing(sites, sums, masks, trouble):
         sites.seconds = {"west": 20}
     report = sites.run(experiment).report
     assert report.reason == Stop.SETTLED.words() and report.version <= (2 if masks else 5)
-    assert sums[-1] is not healthy
-    torch.testing.assert_close(sums[-1], healthy, atol=1e-5, rtol=1e-5)
+    torch.testing.assert_close(sums[-1], healthy[1], atol=1e-5, rtol=1e-5)
 
 
 @slow
@@ -141,11 +154,11 @@ def test_no_file_of_a_model_that_stays_zero_shot_has_learned_anything(table, tmp
 
 
 @slow
-def test_a_site_with_very_few_test_images_is_named_beside_the_recall_of_the_others(sites, table):
+def test_a_site_with_very_few_test_images_is_named_beside_the_recall_of_the_others(healthy, sites, table):
     title, *rows = table.with_stem("east").read_text().splitlines()
     few = table.with_stem("few")
     few.write_text("\n".join([title, *rows[:12]]))
-    assert not [said for said in run_document.worries(sites.run(joint(), name="all").report) if "east" in said]
+    assert not [said for said in run_document.worries(healthy[0]) if "east" in said]
     sites.settings["east"]["data"]["params"]["file"] = str(few)
     report = sites.run(joint()).report
     others = fmean(own.final["mean"].value for name, own in report.retrieval.owners.items() if name != "east")

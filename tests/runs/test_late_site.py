@@ -1,6 +1,7 @@
 """A site whose worker is there only after version 0, in virtual time and on a bus of its own."""
 
 import contextlib
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -8,12 +9,14 @@ import pytest
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.messages import TaskFailure
 from quorate.schemas.run_records import Event
-from tests.support import hospitals
+from tests.support import hospitals, late_site
 from tests.support.embedded import Fuse, Killed
-from tests.support.late_site import LIES, Broker, go
+from tests.support.late_site import LIES, ROUNDS, Broker
 from tests.support.small_runs import events
 from tests.support.tiers import Sweep
 from tests.support.toys import paint
+
+go = partial(late_site.go, evaluate=hospitals.JOINT_ONLY | {"every": 0})
 
 
 @pytest.fixture(scope="module")
@@ -22,7 +25,7 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def test_a_late_site_is_asked_and_evaluated_from_its_joining_on(images: Path, tmp_path: Path) -> None:
-    outcome = go(tmp_path, images)
+    outcome = late_site.go(tmp_path, images)
     (joined,) = events(outcome.events, "joined")
     assert (joined.version, joined.facts["site"]) == (2, "late")
     assert list(joined.facts["clients"]) == ["late.noisy-0", "late.striped-0"]
@@ -83,17 +86,17 @@ def test_a_loop_killed_while_a_site_joins_ends_as_if_undisturbed(images: Path, t
 @pytest.mark.parametrize("lie", LIES)
 def test_a_description_that_does_not_fit_is_a_recorded_refusal(images: Path, tmp_path: Path, lie: str) -> None:
     tell, says = LIES[lie]
-    outcome = go(tmp_path, images, lie=tell)
+    outcome = go(tmp_path, images, lie=tell, rounds=ROUNDS | {"versions": 4})
     (refused,) = events(outcome.events, "refused")
     assert says in refused.facts["reason"] and refused.facts["site"] == "late"
-    assert (outcome.report.status, outcome.report.version) == ("finished", 6)
+    assert (outcome.report.status, outcome.report.version) == ("finished", 4)
     assert set(outcome.report.ledger) == {"early.flat-0"}
     assert not events(outcome.events, "joined")
 
 
 @pytest.mark.slow
 def test_a_resumed_run_takes_a_late_sites_first_answer_and_not_the_failure_of_its_repeat(tmp_path):
-    sites = hospitals.Federation(tmp_path, hospitals.painted(tmp_path / "images"))
+    sites = hospitals.scripted(tmp_path, hospitals.painted(tmp_path / "images"))
     sites.troubles = [hospitals.Trouble("south", "describe")]
     made = hospitals.federated({"quorum": 2, "floor": 2}, start_s=30)
     sites.stop_at(made, 1)

@@ -1,24 +1,30 @@
-"""Tasks of several clients: the same result as one task each, and what befalls one of the clients stays with it."""
+"""Large tasks give the same result as small ones, and what befalls one of their clients stays with it."""
 
 from pathlib import Path
 
 import pytest
 import torch
 
+from quorate.orchestrator import run as runs
+from quorate.orchestrator.engine.effects import publisher
+from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
-from tests.support.embedded import run
-from tests.support.small_runs import SYNC, events, small
+from tests.support.crashes import facts
+from tests.support.embedded import run, runtime
+from tests.support.small_runs import QUORUM, SLOW, SYNC, events, small
 from tests.support.toys import experiment, paint
 
-TWO_HUNDRED = {
+CROWD = 70
+"""More than a worker trains together."""
+IN_A_CROWD = {
     "data": {
-        "name": "benchmarks.point_data:Points", "params": {"owners": 200, "per_class": 3},
+        "name": "benchmarks.point_data:Points", "params": {"owners": CROWD, "per_class": 3},
         "partition": {"name": "by_domain"}, "hold_out": (),
     },
     "model": {"backbone": {"name": "benchmarks.point_data:Pixels"}},
     "method": {"name": "fedavg", "params": {"epochs": 2}},
-    "rounds": {**SYNC, "versions": 2, "in_flight": 200, "quorum": 200, "floor": 200},
+    "rounds": {**SYNC, "versions": 2, "in_flight": CROWD, "quorum": CROWD, "floor": CROWD},
     "evaluate": {"every": 0, "final": False},
 }  # fmt: skip
 
@@ -39,7 +45,7 @@ def tasks(of: list[Event]) -> list[list[str | None]]:
 @pytest.mark.parametrize("codec", ["raw", "fp16"])
 @pytest.mark.parametrize("method", [{"name": "fedclip"}, {"name": "fedprox", "params": {"adapter": "residual"}}])
 def test_clients_of_one_task_make_the_same_versions(tmp_path: Path, codec: str, method: dict[str, object]) -> None:
-    made = small(paint(tmp_path / "i"), codec={"name": codec}, method=method)
+    made = small(paint(tmp_path / "i"), codec={"name": codec}, method=method, evaluate={"every": 0, "final": False})
     alone, shared = (run(many(made, count), tmp_path, name=f"r{count}") for count in (1, 3))
     assert [len(clients) for clients in tasks(alone.events)] == [1] * 12
     assert [len(clients) for clients in tasks(shared.events)] == [3, 1] * 3
@@ -49,10 +55,10 @@ def test_clients_of_one_task_make_the_same_versions(tmp_path: Path, codec: str, 
         torch.testing.assert_close(shared.tensors["all"][name], t, atol=step, rtol=0)
 
 
-def test_one_task_of_200_clients_gives_what_200_tasks_give(tmp_path: Path) -> None:
-    made = experiment(None, sites=None, **TWO_HUNDRED)
-    alone, shared = (run(many(made, count), tmp_path, name=f"r{count}") for count in (1, 200))
-    assert [len(clients) for clients in tasks(shared.events)] == [200] * 2
+def test_one_task_of_a_crowd_gives_what_a_task_for_each_gives(tmp_path: Path) -> None:
+    made = experiment(None, sites=None, **IN_A_CROWD)
+    alone, shared = (run(many(made, count), tmp_path, name=f"r{count}") for count in (1, CROWD))
+    assert [len(clients) for clients in tasks(shared.events)] == [CROWD] * 2
     assert shared.report.ledger == alone.report.ledger
     for name, t in alone.tensors["all"].items():
         torch.testing.assert_close(shared.tensors["all"][name], t, atol=1e-5, rtol=0)
@@ -77,3 +83,21 @@ def test_one_client_s_nan_leaves_the_others_theirs(tmp_path: Path) -> None:
     (refused,) = events(outcome.events, "rejected")
     assert (refused.client, refused.facts["reason"]) == ("flat-1", "not finite")
     assert sum(s.accepted for s in outcome.report.ledger.values()) == 3
+
+
+def test_a_run_whose_every_task_goes_as_a_letter_is_the_same_run(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    made = small(paint(tmp_path / "images"), rounds={**QUORUM, "versions": 4}, simulate=SLOW)
+    undisturbed = run(made, tmp_path / "undisturbed")
+    monkeypatch.setattr(publisher, "LARGEST", 100)
+    most: list[int] = []
+    folder = tmp_path / "references" / "blobs" / "runs" / "r" / "tasks"
+
+    def watch(event: Event) -> None:
+        if event.event == "asked":
+            most.append(len([p for p in folder.rglob("*.json")]))
+
+    through = runs.execute(plan(made), runtime(tmp_path / "references"), "r", watch)
+    assert facts(through) == facts(undisturbed)
+    assert 0 < max(most) <= 12 and list(folder.rglob("*.json")) == []

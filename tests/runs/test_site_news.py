@@ -165,15 +165,15 @@ def test_an_owner_is_asked_again_after_a_restart_and_hears_of_the_end_after_refu
     assert "without this site" in owner.heard[-1].text and "predict" not in owner.heard[-1].text
 
 
-@pytest.mark.parametrize("record", [None, b"", b'{"jan": 3}', b"[" * 10**5], ids=["none", "empty", "wrong", "huge"])
 @pytest.mark.slow
-def test_earlier_runs_are_no_news_without_a_readable_record(owner, record):
+def test_earlier_runs_are_no_news_without_a_readable_record(owner):
     owner.run("jan", rounds={"versions": 1})
-    (owner.private / site_news.FILE).unlink()
-    if record is not None:
-        (owner.private / site_news.FILE).write_bytes(record)
-    owner.restart()
-    assert not owner.heard
+    for record in (None, b"", b'{"jan": 3}', b"[" * 10**5):
+        (owner.private / site_news.FILE).unlink(missing_ok=True)
+        if record is not None:
+            (owner.private / site_news.FILE).write_bytes(record)
+        owner.restart()
+        assert not owner.heard, record and record[:20]
 
 
 def test_the_key_holder_tells_of_a_run_once_until_it_pauses_or_ends(capsys):

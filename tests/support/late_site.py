@@ -96,7 +96,8 @@ def go(
     **changes: object,
 ) -> Outcome:
     bus = Sites(root, images, broker or Broker(), fuse, lie)
-    asked = experiment(sites=SITES, rounds={**ROUNDS, "floor": floor}, start_s=5, evaluate={"every": 1}, **changes)
+    usual = {"sites": SITES, "rounds": {**ROUNDS, "floor": floor}, "start_s": 5, "evaluate": {"every": 1}}
+    asked = experiment(**usual | changes)
     runtime = Runtime(blobs=bus.blobs, state=bus.state, stream=bus.stream, bus=bus)
     outcome = runs.execute(plan(asked), runtime, "r", watch)
     whole(Commits("r", FileBlobs(root / "blobs")))
