@@ -23,6 +23,11 @@ STORED = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n"
 Serve = Callable[[socket.socket], None]
 
 
+@pytest.fixture(autouse=True)
+def _retries_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("urllib3.Retry.get_backoff_time", lambda _: 0)
+
+
 @contextlib.contextmanager
 def served(serve: Serve, tls: Path | None = None) -> Iterator[str]:
     """The URL of a server that does this with each connection, one after the other."""
@@ -79,9 +84,10 @@ def trusted(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.
     return made
 
 
-def test_an_upload_takes_as_long_as_it_needs(trusted: Path | None) -> None:
-    """40 MB at 10 MB/s: longer than the 3 s for connecting, whatever the kernel takes ahead."""
-    size, rate, taken = 40 * MB, 10 * MB, 0
+def test_an_upload_takes_as_long_as_it_needs(trusted: Path | None, monkeypatch: pytest.MonkeyPatch) -> None:
+    """40 MB at 25 MB/s: longer than the time for connecting, whatever the kernel takes ahead."""
+    monkeypatch.setattr(presigned, "CONNECT_S", 1.0)
+    size, rate, taken = 40 * MB, 25 * MB, 0
 
     def slowly(client: socket.socket) -> None:
         nonlocal taken

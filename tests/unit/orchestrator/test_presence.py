@@ -70,7 +70,8 @@ def test_who_leaves_while_at_work_answers_on_coming_back_or_never() -> None:
 def test_presence_depends_on_seed_and_client_alone() -> None:
     some = {"name": "sessions", "params": {"on_s": 5, "off_s": 5}}
     moments = [float(at) for at in range(200)]
-    backs = [[_simulator(some).back(client, at) for at in moments] for client in ("a", "a", "b")]
+    simulators = [(_simulator(some), client) for client in ("a", "a", "b")]
+    backs = [[simulator.back(client, at) for at in moments] for simulator, client in simulators]
     assert backs[0] == backs[1] != backs[2]
     backwards = _simulator(some)
     assert [backwards.back("a", at) for at in reversed(moments)] == backs[0][::-1], "the order of asking says nothing"
