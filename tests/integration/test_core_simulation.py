@@ -20,8 +20,10 @@ from tests.support.simulation.schedule import CRASH_RATES, LONGER_FROM, Schedule
 
 FAST_SEEDS = range(100)
 SLOW_SEEDS = range(100, LONGER_FROM)
+FEWEST = 500
+"""The test goes on with more of these seeds until it has reached every situation."""
 BATCH = 1000
-LONGER_SEEDS = [range(first, first + BATCH) for first in range(LONGER_FROM, 6000, BATCH)]
+SWEPT_SEEDS = [SLOW_SEEDS[FEWEST:], *(range(first, first + BATCH) for first in range(LONGER_FROM, 6000, BATCH))]
 
 COMMON = (
     *(f"finished: {kind}" for kind in KINDS),
@@ -83,16 +85,23 @@ def test_a_hundred_schedules_keep_the_rules():
     assert [situation for situation in COMMON if not reached[situation]] == []
 
 
-@pytest.mark.slow
-def test_thousands_of_schedules_keep_the_rules():
-    reached = situations_in(SLOW_SEEDS)
-    assert [situation for situation in COMMON if reached[situation] < len(SLOW_SEEDS) / 100] == []
-    assert [situation for situation in RARE if not reached[situation]] == []
+def too_seldom(reached, schedules):
+    return [*(s for s in COMMON if reached[s] < schedules / 100), *(s for s in RARE if not reached[s])]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seeds", LONGER_SEEDS, ids=lambda seeds: str(seeds.start))
-def test_longer_schedules_keep_the_rules(seeds, sweep):
+def test_hundreds_of_schedules_keep_the_rules_and_reach_every_situation():
+    reached = Counter()
+    for schedules, seed in enumerate(SLOW_SEEDS, start=1):
+        reached += situations_in([seed])
+        if schedules >= FEWEST and not too_seldom(reached, schedules):
+            break
+    assert too_seldom(reached, schedules) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seeds", SWEPT_SEEDS, ids=lambda seeds: str(seeds.start))
+def test_more_and_longer_schedules_keep_the_rules(seeds, sweep):
     situations_in(sweep(seeds))
 
 
