@@ -22,7 +22,7 @@ from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
 from tests.support.hospitals import BACKBONE, Federation, Trouble, federated, painted
 from tests.support.policies import site_data
-from tests.support.toys import ToyBackbone, paint, table
+from tests.support.toys import ToyBackbone, experiment, paint, table
 from tests.support.worker_bench import Bench
 
 OTHER = {"name": BACKBONE, "params": {"seed": 1}}
@@ -172,3 +172,11 @@ def test_a_late_site_encodes_with_the_backbone_of_its_own_adapter(
     bench = Bench(tmp_path, site=Site("elsewhere", data), method={"name": "fedmd", "params": {"adapters": adapters}})
     bench.do(bench.office.task("describe", "t"))
     assert (encoded["describe", "images", 0], encoded["describe", "images", 1]) == (0, 30)
+
+
+def test_in_one_process_no_deadline_ends_the_encoding(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+    rounds = {"versions": 1, "floor": 2, "deadline_s": 0.01, "grace_s": 0}
+    slow = experiment(paint(tmp_path / "images", per_class=3), model="tests.stack.plugins:SlowBackbone", rounds=rounds)
+    assert [row["accepted"] for row in quorate.run(slow, start_s=0.01, verbose=False).clients] == [1, 1]

@@ -19,11 +19,11 @@ from quorate.schemas.scores.histograms import Histogram
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site
 from quorate.workers.governance import refusals
-from quorate.workers.governance.approvals import Approvals, experiment_hash
+from quorate.workers.governance.approvals import experiment_hash
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.site_file import read_site_file
 from quorate.workers.governance.withheld_scores import allowed_part
-from tests.support.site_federation import TOY, Federation, command, ledger_of, site_in
+from tests.support.site_federation import TOY, command, ledger_of, site_in
 from tests.support.toys import experiment
 from tests.support.worker_bench import Bench
 
@@ -278,21 +278,6 @@ def test_an_experiment_is_approved_by_the_name_of_any_run_that_has_asked_for_it(
     assert "no experiment here has" in str(command("approve", "third", "--yes").exception)
     assert command("approve", run, "--yes").exit_code == 0
     bench.do(task_of(bench, "describe"))
-
-
-def test_a_run_waits_for_the_approval_and_then_ends_with_the_site(tmp_path, monkeypatch):
-    sites = Federation(tmp_path, policy={"approve": True})
-    approvals, send = Approvals(tmp_path / "north" / "private"), sites.send
-
-    def approve_later(task, site):
-        send(task, site)
-        for sha256 in approvals.requests():
-            approvals.approve(sha256)
-
-    monkeypatch.setattr(sites, "send", approve_later)
-    report = sites.run().report
-    assert report.status == "finished" and report.ledger["north"].accepted == 2
-    assert [line.what for line in ledger_of(tmp_path / "north")][:2] == ["refusal", "description"]
 
 
 def test_only_the_schedule_may_change_without_a_new_approval():

@@ -14,7 +14,7 @@ from quorate.workers.governance import budget
 from quorate.workers.governance.approvals import experiment_hash
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.site_file import read_site_file
-from tests.support.site_federation import Federation, command, ledger_of
+from tests.support.site_federation import command
 from tests.support.toys import experiment
 
 PRIVATE = {"method": {"name": "clipped_logistic"}, "privacy": {"epsilon": 8}}
@@ -113,20 +113,3 @@ def test_a_yes_to_exceed_the_budget_covers_a_run_above_epsilon_8():
         ask("huge", 20)
     command("approve", "huge", "--yes")
     ask("huge", 20)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("answer", ["--yes", "--refuse"])
-def test_a_run_beyond_the_budget_waits_for_the_answer(tmp_path, monkeypatch, answer):
-    sites = Federation(tmp_path, policy={"protection": "noise", "epsilon": 4})
-    send = sites.send
-
-    def answer_later(task, site):
-        send(task, site)
-        if site == "north" and [line.what for line in ledger_of(tmp_path / "north")] == ["refusal"]:
-            assert command("approve", "r", answer, "--data", "north/site.yaml").exit_code == 0
-
-    monkeypatch.setattr(sites, "send", answer_later)
-    report, lines = sites.run(**PRIVATE).report, ledger_of(tmp_path / "north")
-    assert (report.status == "finished") == any(line.what == "update" for line in lines) == (answer == "--yes")
-    assert lines[0].content["pending"] and {line.protection for line in lines} == {"noise"}

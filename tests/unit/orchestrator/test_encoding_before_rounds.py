@@ -5,12 +5,10 @@ from pathlib import Path
 
 import pytest
 
-import quorate
 from quorate.learning.method import Method
 from quorate.orchestrator.engine.effects.encoding import IMAGES_PER_TASK, MOST_PUBLIC, TASKS, Batches
 from quorate.schemas.messages import Description, Manifest, Split
 from quorate.schemas.run_records import OpenTask
-from tests.support.toys import experiment, paint
 from tests.support.worker_bench import Bench
 
 
@@ -44,14 +42,6 @@ def test_a_small_site_gets_few_tasks() -> None:
     images = {"empty": 0, "small": IMAGES_PER_TASK + 1, "large": 10**6, None: 1}
     tasks = Batches(with_images(site, count) for site, count in images.items()).next_tasks(0.0)
     assert Counter(task.site for task in tasks) == {"empty": 1, "small": 2, "large": TASKS, None: TASKS}
-
-
-def test_in_one_process_no_deadline_ends_the_encoding(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
-    rounds = {"versions": 1, "floor": 2, "deadline_s": 0.01, "grace_s": 0}
-    slow = experiment(paint(tmp_path / "images", per_class=3), model="tests.stack.plugins:SlowBackbone", rounds=rounds)
-    assert [row["accepted"] for row in quorate.run(slow, start_s=0.01, verbose=False).clients] == [1, 1]
 
 
 @pytest.mark.parametrize(

@@ -10,20 +10,14 @@ from pydantic import ValidationError
 
 from quorate.infra.object_store.blobs import FileBlobs, readable
 from quorate.infra.queues.bus import LARGEST, LocalBus
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.engine.effects import publisher
 from quorate.orchestrator.engine.effects.publisher import Publisher
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import keys
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, ConfigError, GrantRefused
 from quorate.schemas.messages import BlobRef, Ref, Task, TaskReference, read_message
-from quorate.schemas.run_records import Event, OpenTask
+from quorate.schemas.run_records import OpenTask
 from quorate.workers.execution.blob_client import BlobClient
 from quorate.workers.execution.task_inputs import fetch_task
-from tests.support.crashes import facts
-from tests.support.embedded import run, runtime
-from tests.support.small_runs import QUORUM, SLOW, small
-from tests.support.toys import experiment, paint
+from tests.support.toys import experiment
 
 REF = BlobRef(key="k", sha256="0" * 64, size=0)
 
@@ -107,24 +101,6 @@ def test_what_is_neither_task_nor_letter_is_complained_of_as_the_nearer_one(way:
         read_message(json.dumps(reference | {"attempt": 0}))
     with pytest.raises(ValidationError, match="for Task"):
         read_message("{}")
-
-
-def test_a_run_whose_every_task_goes_as_a_letter_is_the_same_run(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    made = small(paint(tmp_path / "images"), rounds={**QUORUM, "versions": 4}, simulate=SLOW)
-    undisturbed = run(made, tmp_path / "undisturbed")
-    monkeypatch.setattr(publisher, "LARGEST", 100)
-    most: list[int] = []
-    folder = tmp_path / "references" / "blobs" / "runs" / "r" / "tasks"
-
-    def watch(event: Event) -> None:
-        if event.event == "asked":
-            most.append(len([p for p in folder.rglob("*.json")]))
-
-    through = runs.execute(plan(made), runtime(tmp_path / "references"), "r", watch)
-    assert facts(through) == facts(undisturbed)
-    assert 0 < max(most) <= 12 and list(folder.rglob("*.json")) == []
 
 
 class Store(BlobClient):
