@@ -63,7 +63,8 @@ def on_recorded_sides(owners: Owners, record: SplitRecord, *, by_patient: bool) 
 
 def _on_sides(owner: Owner, known: _Uses, tested: Set[str], by_patient: bool) -> Owner:
     """tested: the recorded uses of an image that may be in the test."""
-    test, moved = [], []
+    test = []
+    moved = []
     for i, image in enumerate(_images_of(owner, is_held_out=False)):
         uses = known.of_image(image)
         is_patient = _is_patient(image, by_patient)
