@@ -5,7 +5,7 @@ full, so that one more command can settle the classes, the groups and the split.
 """
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,7 +16,7 @@ from quorate.data.reading.path_patterns import literal
 from quorate.discovery.check.doubts import STRAY, other_spellings
 from quorate.discovery.check.role_advice import unread_labels
 from quorate.discovery.check.trial import Trial, found_by_name, try_reading
-from quorate.discovery.check.unused_tables import check_unused_logs
+from quorate.discovery.check.unused_tables import broken_tables, check_unused_logs
 from quorate.discovery.options import Answer, Option, Question, either
 from quorate.discovery.propose.class_answers import class_answers
 from quorate.discovery.propose.columns import divide_alike
@@ -84,13 +84,27 @@ def _decide(files: Files, cache: Path, *, is_site: bool) -> Decision:
         answers.append((Option.confirming(decision.trial.reading), "the same reading, in spite of this"))
         distinct = {str(option): (option, gives) for option, gives in answers}
         raise DoubtfulReading(decision, doubts[0].text, list(distinct.values()))
-    if not files.choices.names_classes and (columns := unread_labels(decision.trial, files)):
-        answers = [*class_answers(columns), (Option.confirming(decision.trial.reading), "the classes of the paths")]
-        doubt = f"the classes would come from the paths, but {columns[0].table.name} may have them"
-        raise DoubtfulReading(decision, doubt, answers)
+    check_unread_tables(decision)
     if not is_site and (answers := _owner_columns(decision)):
         raise DoubtfulReading(decision, "which column has the owners?", answers)
     return decision
+
+
+def check_unread_tables(decision: Decision, may_count: Callable[[ColumnField], bool] = lambda _: True) -> None:
+    """Raise DoubtfulReading if the paths were preselected for the classes, beside a table that may have them.
+
+    may_count: whether a column is worth the question.
+    """
+    trial, files = decision.trial, decision.files
+    if files.choices.names_classes or not (trial.reading.is_folder and trial.images.classes):
+        return
+    doubt = "the classes would come from the paths, but "
+    of_paths = Option.confirming(trial.reading), "the classes of the paths"
+    if columns := list(filter(may_count, unread_labels(trial, files))):
+        doubt += f"{columns[0].table.name} may have them"
+        raise DoubtfulReading(decision, doubt, [*class_answers(columns), of_paths])
+    if problem := next(broken_tables(files), None):
+        raise DoubtfulReading(decision, f"{doubt}a table that may have them must be mended: {problem}", [of_paths])
 
 
 def _tried(files: Files, cache: Path, *, is_site: bool) -> Decision:

@@ -105,12 +105,10 @@ def _unused_columns(files: Files) -> list[ColumnField]:
 
 
 def unread_labels(trial: Trial, files: Files) -> list[ColumnField]:
-    """Return the columns that may have the classes, if these were preselected from the paths.
+    """Return the columns that may have other classes than those of the paths.
 
     Many tables only describe the images. A column counts if its title names labels, or if it has few values.
     """
-    if not (trial.reading.is_folder and trial.images.classes):
-        return []
     columns = [own for own in _unused_columns(files) if not own.source.table.startswith("../")]
     titled = _disagreeing([own for own in columns if label_rank(own.title)], trial.images, files)
     found = titled or [own for own in _disagreeing(columns, trial.images, files) if _is_list_of_labels(own, files)]

@@ -1,6 +1,7 @@
 """Names the tables that a recipe does not read."""
 
 import os
+import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import chain
@@ -20,6 +21,7 @@ from quorate.discovery.propose.sheets import shape
 from quorate.discovery.propose.split_lists import unused_lists
 from quorate.discovery.propose.tables import TABLE_NAME, without_side_files
 from quorate.infra.disk.file_status import is_file
+from quorate.infra.disk.files import open_regular
 from quorate.infra.terminal.formatting import listed, path_text
 from quorate.schemas.errors import DataError
 
@@ -28,6 +30,9 @@ SYSTEM_PREFIXES = (".", "~$")
 
 FEW_ALIKE, MOST_NAMED = 3, 30
 """Of more tables whose names differ only in numbers, one is named. A line has at most so many names."""
+
+SEARCHED_BYTES = 2**16
+"""How much of a table that cannot be read is searched for the names of images."""
 
 
 def table_findings(recipe: Recipe, files: Files) -> Iterator[Finding]:
@@ -49,6 +54,25 @@ def check_unused_logs(recipe: Recipe, files: Files) -> None:
     for file in dict.fromkeys([*_tables_in(files.tree), *files.side_tables]):
         if os.path.realpath(file) not in used:
             check_unused(file)
+
+
+def broken_tables(files: Files) -> Iterator[DataError]:
+    """Yield the problem of each table that cannot be read, but names several of the images or of their folders."""
+    for file, problem in files.tables.broken.items():
+        folders = {name for path in files.tree.images for name in path.split("/")[:-1]}
+        cells = _first_cells(file)
+        if sum(bool(Path(cell).name in folders or files.tables.all_images.named(cell)) for cell in cells) > 1:
+            yield problem
+
+
+def _first_cells(file: Path) -> set[str]:
+    """Return the pieces of text between all that may separate cells, whatever the encoding is."""
+    try:
+        with open_regular(file) as opened:
+            text = opened.read(SEARCHED_BYTES).replace(b"\0", b"").decode(errors="replace")
+    except OSError:
+        return set()
+    return {cell.strip() for cell in re.split(r'[,;|"\t\r\n]', text)} - {""}
 
 
 def unused_tables_nearby(recipe: Recipe) -> Iterator[Finding]:

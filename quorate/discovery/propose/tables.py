@@ -131,12 +131,14 @@ class TableSearch:
     """Finds the tables that name the images of a tree. problems: why files could not be read as tables.
 
     broken_json: the same for the JSON files that may have captions. They matter if another one has.
+    broken: the problem of each CSV file and workbook.
     """
 
     def __init__(self, tree: FileTree, choices: Choices, index: ImageIndex) -> None:
         self.tree, self.choices, self.all_images = tree, choices, index
         self.problems: list[DataError] = []
         self.broken_json: list[DataError] = []
+        self.broken: dict[Path, DataError] = {}
         self._opened: dict[Path, Columns | None] = {}
 
     @cached_property
@@ -235,7 +237,9 @@ class TableSearch:
             try:
                 columns = self.open(self.tree.root / path)
             except DataError as e:
-                self.problems += [] if path.lower().endswith(".txt") else [e]
+                if not path.lower().endswith(".txt"):
+                    self.problems.append(e)
+                    self.broken[self.tree.root / path] = e
                 continue
             if columns and self._may_have_labels(columns):
                 found[path] = columns

@@ -33,12 +33,13 @@ from quorate.data.splitting.group_split import units_of
 from quorate.data.splitting.owners import Owner, Owners, read_images
 from quorate.data.train_test_split import all_for_testing
 from quorate.discovery.check.trial import Trial, read, read_with_groups
-from quorate.discovery.check.unused_tables import table_findings, unused_tables_nearby
-from quorate.discovery.decision import Decision, DoubtfulReading, decide
+from quorate.discovery.check.unused_tables import check_unused_logs, table_findings, unused_tables_nearby
+from quorate.discovery.decision import Decision, DoubtfulReading, check_unread_tables, decide
 from quorate.discovery.options import Option, Question
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.groups import with_named_groups
 from quorate.discovery.propose.search import best_reading
+from quorate.discovery.propose.titles import label_rank
 from quorate.discovery.reading import Choices, Reading
 from quorate.discovery.show.origins import origins
 from quorate.infra.disk.file_status import is_dir
@@ -205,6 +206,7 @@ def _discovered(
     choices = replace(choices, keep=(*choices.keep, *meant))
     try:
         decision = _chosen(source, choices, cache)
+        _check_unread_tables(decision, known)
     except DataError:
         if single := _of_one_class(source, choices, known):
             return single
@@ -250,7 +252,10 @@ def _for_objective(
 
 
 def _chosen(source: Path, choices: Choices, cache: Path) -> Decision:
-    """The reading that `init` takes, also for images that are too few to train on. Raises Question where it asks."""
+    """The reading that `init` takes, also for images that are too few to train on. Raises Question where it asks.
+
+    The question about a table that stays unread is left to `_check_unread_tables`.
+    """
     try:
         return decide(source, choices, cache)
     except DoubtfulReading as question:
@@ -265,7 +270,29 @@ def _chosen(source: Path, choices: Choices, cache: Path) -> Decision:
 
 def _preselected(source: Path, choices: Choices, cache: Path) -> Decision:
     files = Files(source, choices)
-    return Decision(_for_testing(*read_with_groups(best_reading(files, cache), files, cache)), files)
+    reading = best_reading(files, cache)
+    check_unused_logs(reading.recipe, files)
+    return Decision(_for_testing(*read_with_groups(reading, files, cache)), files)
+
+
+def _check_unread_tables(decision: Decision, known: Sequence[str]) -> None:
+    """Ask as `init` does. If the folders have a model's classes, a column needs one of these or a title for labels."""
+    classes = decision.trial.images.classes
+    if len(model_names(classes, known)) < len(classes):
+        check_unread_tables(decision)
+    else:
+        check_unread_tables(decision, lambda own: bool(label_rank(own.title) or model_names(own.counts, known)))
+
+
+def _has_unread_labels(images: Images, data: Data, files: Files, known: Sequence[str]) -> bool:
+    """Whether a table may give other classes to images that lie in the folder of one. Raises DataError."""
+    reading = Reading(recipe_of(data) or Recipe(), len(images))
+    check_unused_logs(reading.recipe, files)
+    try:
+        _check_unread_tables(Decision(_for_testing(reading, data, images), files), known)
+    except DoubtfulReading:
+        return True
+    return False
 
 
 def _for_testing(reading: Reading, data: Data, images: Images) -> Trial:
@@ -307,6 +334,8 @@ def _of_one_class(source: Path, choices: Choices, known: Sequence[str]) -> Label
         return None
     images = build_images(listed).with_findings(*left_out(files.masked, "masks"), *left_out(unlabelled, "no label"))
     images, data = _with_named_groups(with_patients(images), files)
+    if _has_unread_labels(images, data, files, known):
+        return None
     taken = f"all images are taken as {listed[0].label!r}, because a folder on their path has that name"
     return Labelled(images, data, notes=(*map(Finding.line, table_findings(recipe_of(data) or Recipe(), files)), taken))
 
