@@ -58,8 +58,8 @@ CHECKS = re.compile(rf"{ALLOWS.pattern}|correct|checked|review(ed)?|ok|verdict|q
 MISTAKE = re.compile(r"\bmis ?(label|class|diagnos|annotat)")
 """A remark or a title that names a mistake of the labelling."""
 
-CODE = re.compile(r"\d+[ .:)-]+[^\W\d].*")
-"""An entry from a reviewer's list: `3 Wrongly labelled`."""
+SIGNATURE = re.compile(r"([A-Z][a-z]{0,3}\. ?)+[^\W\da-z][\w'-]+( [^\W\da-z][\w'-]+)?")
+"""A name after an abbreviation or initials, such as `Dr. Smith`. It says who has checked a row."""
 
 LONGEST_REMARK = 6
 """In words. A longer text describes the image."""
@@ -207,11 +207,8 @@ def _about_columns(
             cancelling = _cancelling(title, set(cells) - {""}, is_of_labels=False)
             are_one = reading(f"{title}=*") in map(reading, (*recipe.keep, *recipe.drop))
         yield from _about_cells(rows, title, cancelling, are_one=are_one)
-        counts = Counter(cells)
-        remarks = _objections(counts, labels) or (set() if cancelling else _exceptions(title, counts))
-        if remarks and _follows_labels(rows, name, labels):
-            remarks = set()
-        remarks |= _named(title, counts, recipe.drop)
+        remarks = _remarks(rows, title, labels, has_cancelling=bool(cancelling))
+        remarks |= _named(title, set(cells), recipe.drop)
         yield from (doubt._replace(is_remark=True) for doubt in _about_cells(rows, title, remarks - cancelling))
 
 
@@ -229,6 +226,18 @@ def _named(title: str, cells: Collection[str], names: Collection[str]) -> set[st
     """Return the cells of a column that these names of doubts mean."""
     own = {name for name in map(reading, names) if name.startswith(reading(f"{title}="))}
     return {cell for cell in cells if reading(f"{title}={cell}") in own} if own else set()
+
+
+def _remarks(rows: Sequence[TableRow], title: str, labels: Sequence[str], *, has_cancelling: bool) -> set[str]:
+    """Return the cells of a column that hint at a wrong label. A subtype, which only some classes have, does not."""
+    name = plain(title)
+    cells = [row.cell(name) for row in rows]
+    counts = Counter(cells)
+    if found := _objections(counts, labels):
+        return set() if _follows_labels(rows, cells, labels) else found
+    found = set() if has_cancelling else _exceptions(title, counts, labels)
+    values = list(map(bool, cells)) if "" in counts else cells
+    return set() if found and _follows_labels(rows, values, labels) else found
 
 
 def _objections(counts: Counter[str], labels: Sequence[str]) -> set[str]:
@@ -250,10 +259,11 @@ def _is_objection(cell: str, titles: Collection[str]) -> bool:
     return bool(re.match(rf"(?:{CANCELS.pattern})(ly)?\b", rest))
 
 
-def _exceptions(title: str, counts: Counter[str]) -> set[str]:
-    """Return the unusual cells of a column in which somebody has checked the rows, whatever their words are.
+def _exceptions(title: str, counts: Counter[str], labels: Sequence[str]) -> set[str]:
+    """Return the unusual cells of a column whose cells are mostly empty or the same, if they may be verdicts.
 
-    Most cells of such a column are empty or the same. Its title, that usual cell, or numbered codes show the check.
+    In any language, that is a terse phrase among empty cells, or a phrase with the title of the labels. A single word
+    may be a fact about the image, so the title or the usual cell must show that somebody has checked the rows.
     """
     usual, count = next(iter(counts.most_common(1)), ("", 0))
     if 2 * count <= counts.total():
@@ -261,17 +271,37 @@ def _exceptions(title: str, counts: Counter[str]) -> set[str]:
     others = counts.keys() - {usual, ""}
     if MISTAKE.search(_words(title)):
         return {cell for cell in others if not _says_no(cell)}
-    is_check = CHECKS.fullmatch(_subject(title)) or CHECKS.fullmatch(_subject(usual))
-    are_codes = not usual and all(map(CODE.fullmatch, others))
-    if len(others) > MOST_VERDICTS or not (is_check or are_codes):
+    if len(others) > MOST_VERDICTS:
         return set()
-    return {cell for cell in others if _subject(cell) and not _approves(cell)}
+    verdicts = {cell for cell in others if _subject(cell) and not _approves(cell)}
+    if any(CHECKS.fullmatch(_subject(text)) for text in (title, usual)):
+        return {cell for cell in verdicts if not SIGNATURE.fullmatch(cell)}
+    phrases = set(filter(_is_phrase, verdicts))
+    of_labels = {cell for cell in phrases if any(f" {_words(own)} " in f" {_words(cell)} " for own in labels)}
+    return of_labels if usual else of_labels | {cell for cell in phrases if _is_terse(cell) and not _is_name(cell)}
 
 
-def _follows_labels(rows: Sequence[TableRow], name: str, labels: Sequence[str]) -> bool:
-    """Whether a column only says in other words what the labels say."""
+def _is_phrase(cell: str) -> bool:
+    """Whether a cell has a few words, and not just one with a number, a unit or a letter, as `1 early` has."""
+    words = [word for word in cell.split() if re.search(r"[^\W\d_]{3}", word)]
+    return 1 < len(words) <= LONGEST_REMARK and not has_folders(cell)
+
+
+def _is_terse(phrase: str) -> bool:
+    """Whether a phrase is like an entry of a reviewer's list: it is numbered, or has up to three words."""
+    return phrase[0].isdecimal() or len(phrase.split()) <= 3
+
+
+def _is_name(cell: str) -> bool:
+    """Whether a phrase is written like the name of a person, a place or a device: `Anna de Vries`."""
+    words = cell.split()
+    return words[0][0].isupper() and words[-1][0].isupper() and not cell.isupper()
+
+
+def _follows_labels(rows: Sequence[TableRow], values: Sequence[object], labels: Sequence[str]) -> bool:
+    """Whether a value for each row only says in other words what its labels say."""
     names = list(map(plain, labels))
-    pairs = {(tuple(map(row.cell, names)), row.cell(name)) for row in rows}
+    pairs = {(tuple(map(row.cell, names)), value) for row, value in zip(rows, values, strict=True)}
     return 2 * len(pairs) <= len(rows) and len(pairs) == len(dict(pairs))
 
 
