@@ -10,7 +10,10 @@ import quorate
 from quorate.cli.init import init
 from quorate.data.reading.unsure import Unsure, foreign_paths
 from quorate.discovery.options import Option, Question
+from quorate.discovery.reading import Choices
+from quorate.schemas.collected_errors import skipping_errors
 from quorate.schemas.errors import DataError
+from quorate.use.labelled.source import read_labelled
 from tests.support import labelling
 from tests.support.layouts import answered, found_unasked, photos, run_init, table, texts
 from tests.support.reading import read_data, read_table
@@ -50,6 +53,46 @@ def test_plain_names_are_matched_by_init_but_never_by_a_run(cell, source):
         read_table("data/train.csv", root="data", key="image_id", roles={"class": "label"})
 
 
+def unasked_params():
+    photos("data/scans/x{i}.png", i=NUMBERS)
+    write()
+    return found_unasked("data").params
+
+
+@pytest.mark.parametrize("cell", ["old/x{}.png", "D:\\2019\\x{}.png", "x{}.dcm"])
+def test_a_later_table_needs_plain_names_too_unless_the_user_has_answered(cell):
+    params = unasked_params()
+    write(cell)
+    with pytest.raises(Unsure, match=r"row 2: .*scans/x0\.png.*only_bare_names"):
+        read_data("csv", **params)
+    del params["only_bare_names"]
+    assert len(read_data("csv", **params)) == 20
+    assert "only_bare_names" not in found_unasked("data", "--match", "name").params
+
+
+def test_a_later_table_may_have_whole_paths_and_missing_files():
+    params = unasked_params()
+    table("data/train.csv", "image_id,label", "scans/x0.png,cat", "x1.png,dog", "gone.png,cat", "old/gone.png,dog")
+    assert [path.name for path in read_data("csv", **params | {"on_unreadable": "skip"}).paths] == ["x0.png", "x1.png"]
+
+
+def test_a_later_path_into_another_folder_loses_only_its_image_where_errors_are_skipped():
+    params = unasked_params()
+    Path("data/train.csv").write_text(Path("data/train.csv").read_text().replace("x3.png", "old/x3.png"))
+    with skipping_errors():
+        assert TRUTH.keys() - {path.name for path in read_data("csv", **params).paths} == {"x3.png"}
+
+
+@pytest.mark.parametrize("words", [[], ["--role", "class=kinds.json:value"]], ids=["main", "further"])
+def test_a_plain_name_that_later_fits_two_images_stops_the_reading(words):
+    photos("data/scans/x{i}.png", i=NUMBERS)
+    texts("data/kinds.json", json.dumps(TRUTH)) if words else write()
+    data = found_unasked("data", *words).experiment.data
+    photos("data/new/x1.png")
+    with pytest.raises(DataError, match=r"may mean .*new/x1\.png"):
+        read_data(data.name, **data.params)
+
+
 def test_the_unlabelled_test_of_a_competition_need_not_be_covered():
     photos("data/train/x{i}.png", i=NUMBERS)
     photos("data/test/y{i}.png", i=range(30))
@@ -81,6 +124,13 @@ def test_names_that_are_not_plain_are_asked_about(images, others, numbers):
     options = offered("data")
     assert options[0].match == "name"
     assert (Option(match="path") in options) == ("data/x20.png" in others)
+
+
+def test_the_question_names_a_later_row_that_keeps_the_names_from_being_plain():
+    photos("data/scans/x{i}.png", i=NUMBERS)
+    table("data/train.csv", "image_id,label", *map(",".join, TRUTH.items()), "Total,20")
+    with pytest.raises(Question, match=r"x0\.png.*'Total'"):
+        found_unasked("data")
 
 
 def test_the_captions_of_coco_need_no_option():
@@ -193,6 +243,28 @@ def test_patients_with_names_or_the_ends_of_their_paths_need_no_option(cell):
     assert len(set(found_unasked("data").images.groups)) == 10
 
 
+def write_lists(cell):
+    draw_classes()
+    for part, numbers in {"train": range(2, 18), "test": (0, 1, 18, 19)}.items():
+        table(f"data/{part}.txt", "", *(cell.format(i=i, pet=PETS[i // 10]) for i in numbers))
+
+
+@pytest.mark.parametrize("cell", ["x{i}.png", "{pet}/x{i}", "images/{pet}/x{i}.png"])
+def test_split_lists_with_names_or_the_ends_of_their_paths_need_no_option(cell):
+    write_lists(cell)
+    assert len(found_unasked("data").files("test")) == 4
+
+
+def test_split_lists_of_other_folders_are_asked_about_and_stop_a_new_run():
+    write_lists("other_study/x{i}.png")
+    assert offered("data") == offered("data", "--match", "path") == [Option(match="name"), Option(roles={"split": ()})]
+    assert not found_unasked("data", "--role", "split=").images.parts
+    result = found_unasked("data", "--match", "name")
+    assert (len(result.files("test")), foreign_paths(result.images.findings)) == (4, [])
+    (error,) = foreign_paths(read_data("folder", **result.params | {"match": None}).findings)
+    assert "other_study/x0.png" in str(error)
+
+
 def three_questions():
     photos("data/scans/x{i}.png", i=NUMBERS)
     rows = (f"old/x{i}.png,{PETS[i % 2] if i > 1 else 'unknown'},{'done' if i < 18 else 'rejected'}" for i in NUMBERS)
@@ -236,6 +308,10 @@ def with_remarks(title, usual, odd, other=None):
         ("review", "", "mauvais", "ok"),
         ("second look", "correct", "mismatch", None),
         ("is_mislabeled", "False", "True", None),
+        ("Bemerkung", "", "falsch beschriftet", "Lineal"),
+        ("nota", "", "2 no es la especie indicada", None),
+        ("extra", "", "not a cat", "Anna Meyer"),
+        ("qc", "", "Poor Quality", "Dr. Smith"),
     ],
 )
 def test_a_remark_that_may_take_a_label_back_is_asked_about(title, usual, odd, other):
@@ -271,11 +347,30 @@ def test_an_experiment_without_an_answer_reads_such_rows_and_warns():
         ("mask", "", "labels/7.txt"),
         ("stage", "1 early", "2 late"),
         ("qc", "", "ok"),
+        ("stage", "", "1 early"),
+        ("size", "", "12 mm wide"),
+        ("review", "", "Dr. Smith"),
+        ("review", "", "J. R. Müller"),
+        ("Befunder", "", "Anna de Vries"),
     ],
 )
 def test_columns_that_describe_the_images_are_not_asked_about(title, usual, odd):
     with_remarks(title, usual, odd)
     assert labels(found_unasked("data", "--column", "label=label")) == TRUTH
+
+
+def test_a_phrase_with_the_title_of_the_labels_is_asked_about_among_other_phrases():
+    photos("data/x{i}.png", i=NUMBERS)
+    rows = (f"x{i}.png,{PETS[i % 2]},{'in Ordnung' if i > 1 else 'Falsche Diagnose'}" for i in NUMBERS)
+    table("data/labels.csv", "path,Diagnose,Prüfung", *rows)
+    assert offered("data", "--column", "label=Diagnose")[0] == Option(drop=("Prüfung=Falsche Diagnose",))
+
+
+def test_phrases_that_all_rows_of_one_class_have_are_no_remarks():
+    photos("data/x{i}.png", i=NUMBERS)
+    rows = (f"x{i}.png,dog," if i > 5 else f"x{i}.png,cat,{('long', 'short')[i % 2]} haired" for i in NUMBERS)
+    table("data/labels.csv", "path,label,coat", *rows)
+    assert len(found_unasked("data").images) == 20
 
 
 def draw_studies():
@@ -338,6 +433,8 @@ def test_folders_do_not_replace_a_table_that_has_lost_the_answers_of_its_log(lin
     labelling.save(file, "".join(file.read_text().splitlines(keepends=True)[:lines]))
     with pytest.raises(DataError, match=r"labels\.csv lacks rows that its log has.*quorate label"):
         found_unasked("data")
+    with pytest.raises(DataError, match=r"labels\.csv lacks rows that its log has"):
+        for_scores()
     with labelling.opened(folder):
         pass
     assert found_unasked("data").images.classes == labelling.CLASSES
@@ -382,3 +479,67 @@ def test_the_question_about_names_lists_each_table_that_its_answer_counts_for(st
     write_patients(lambda i: f"other_study/x{i}.png")
     with pytest.raises(Question, match=r"labels\.csv.*old/x0\.png.*patients\.csv.*other_study/x0\.png"):
         found_unasked("data")
+
+
+def for_scores(known=(), **choices):
+    """Return the classes that `evaluate` and `review` find. known: those of the model."""
+    return read_labelled(Path("data"), Choices(**choices), Path("cache").absolute(), known).images.classes
+
+
+def draw_body_parts(count=20):
+    for i in range(count):
+        photos(f"data/{('elbow', 'wrist')[i % 2]}/patient{i}/x{i}.png")
+
+
+@pytest.mark.parametrize(("title", "count"), [("fracture", 20), ("label", 4)], ids=["many", "too few to train"])
+def test_scores_take_no_classes_from_folders_beside_an_unread_table(title, count):
+    draw_body_parts(count)
+    table("data/about.csv", f"patient,{title}", *(f"patient{i},{i // 2 % 2}" for i in range(count)))
+    with pytest.raises(Question, match=r"about\.csv") as asked:
+        for_scores()
+    (first, _), (last, _) = asked.value.answers
+    assert for_scores(roles=first.roles) == ("0", "1")
+    assert for_scores(layout=last.layout) == ("elbow", "wrist")
+
+
+def test_a_model_of_the_folders_classes_is_only_asked_about_a_column_that_may_correct_them():
+    draw_body_parts()
+    table("data/about.csv", "patient,fracture", *(f"patient{i},{i // 2 % 2}" for i in NUMBERS))
+    assert for_scores(["elbow", "wrist"]) == ("elbow", "wrist")
+    table("data/about.csv", "patient,seen", *(f"patient{i},{('elbow', 'wrist')[i // 2 % 2]}" for i in NUMBERS))
+    with pytest.raises(Question, match=r"about\.csv"):
+        for_scores(["elbow", "wrist"])
+
+
+@pytest.mark.parametrize(
+    ("header", "row"),
+    [
+        ("image,label", "old/x{i}.png,{pet}"),
+        ("image,label,status", "cat/p{i}/x{i}.png,{pet},pending"),
+        ("patient,label", "p{i},{pet}"),
+    ],
+)
+def test_a_folder_with_the_name_of_a_class_does_not_overrule_a_table(header, row):
+    for i in NUMBERS:
+        photos(f"data/cat/p{i}/x{i}.png")
+    assert for_scores(PETS) == ("cat",)
+    table("data/labels.csv", header, *(row.format(i=i, pet=PETS[i % 2]) for i in NUMBERS))
+    with pytest.raises(DataError, match="label"):
+        for_scores(PETS)
+
+
+@pytest.mark.parametrize("end", ['"do', "\0" * 99], ids=["cut", "zeros"])
+@pytest.mark.parametrize("key", ["x{}.png", "patient{}"])
+def test_folders_do_not_replace_a_broken_table_about_their_images(key, end):
+    draw_body_parts()
+    rows = "".join(f"{key.format(i)},{PETS[i // 2 % 2]}\n" for i in range(19))
+    texts("data/about.csv", f"id,label\n{rows}{key.format(19)},{end}")
+    with pytest.raises(Question, match=r"about\.csv: row 21"):
+        for_scores()
+    assert answered("data").images.classes == ("elbow", "wrist")
+
+
+def test_a_broken_table_about_other_things_is_only_named():
+    draw_body_parts()
+    texts("data/costs.csv", 'item,price\nfilm,3\n"ink')
+    assert "broken table" in found_unasked("data").kinds

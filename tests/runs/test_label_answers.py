@@ -75,6 +75,17 @@ FORMS = {
 }
 
 
+def test_answers_with_plain_names_need_no_option_if_they_cover_most_images():
+    paths = [f"june/{name}" for name in names(12)]
+    rows = [f"{Path(path).name},{truth(path)}" for path in paths]
+    with opened(draw(Path("other"), *paths)) as session:
+        Path("answers.csv").write_text("\n".join(["path,label", *rows[:6]]))
+        with pytest.raises(Question, match="--match name"):
+            read_answers(session, Path("answers.csv"))
+        Path("answers.csv").write_text("\n".join(["path,label", *rows[:7]]))
+        assert take(session, read_answers(session, Path("answers.csv"))).labelled == 7
+
+
 @pytest.mark.parametrize("name", FORMS)
 def test_answers_in_another_form_give_the_same_table(name):
     with opened(ARCHIVE) as session:

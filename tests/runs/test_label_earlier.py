@@ -63,6 +63,17 @@ def test_a_table_of_bare_names_is_asked_about_and_stays_as_it_is():
 
 
 @pytest.mark.parametrize("name", ["labels.csv", "visits.csv"])
+def test_plain_names_of_most_images_need_no_option(name):
+    draw(ARCHIVE, *(f"june/{file}" for file in FILES))
+    write(name, "path,label", [f"{file},{truth(file)}" for file in FILES[:30]])
+    for labelled in (30, 35):
+        with opened(ARCHIVE) as session:
+            assert session.progress().labelled == labelled
+            answer(session, 5)
+    assert len(as_init_reads()) == 40
+
+
+@pytest.mark.parametrize("name", ["labels.csv", "visits.csv"])
 def test_rows_without_a_label_are_open_and_give_their_owner_and_patient(name):
     draw(ARCHIVE, *FILES)
     rows = [f"{file},{truth(file) * (n < 12)},{'ab'[n // 4 % 2]},P{n // 4}" for n, file in enumerate(FILES)]

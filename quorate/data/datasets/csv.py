@@ -65,7 +65,7 @@ class Csv(Plugin):
         unknown_labels: what the unknown labels in `label_columns` mean: `absent` or `present`, or one of these for each
         kind, e.g. `{empty: absent, uncertain: present, no_column: absent}`. The others count neither in training nor
         in scores. `no_column` also covers the labels that only other sites record.
-        match, keep, drop, lenient: as in `folder`.
+        match, only_bare_names, keep, drop, lenient: as in `folder`.
         """
 
         file: Path
@@ -90,6 +90,7 @@ class Csv(Plugin):
         any_extension: bool = Field(default=False, exclude_if=lambda is_set: not is_set)
         unknown_labels: UnknownLabels = Field(default={}, exclude_if=lambda meanings: not meanings)
         match: Match | None = Field(default=None, exclude_if=operator.not_)
+        only_bare_names: bool = Field(default=False, exclude_if=operator.not_)
         keep: Names = Field(default=(), exclude_if=operator.not_)
         drop: Names = Field(default=(), exclude_if=operator.not_)
         lenient: bool = Field(default=False, exclude_if=operator.not_)
@@ -101,9 +102,8 @@ class Csv(Plugin):
             options = self.model_dump(include={"header", "encoding", "skip_tables", "any_extension"})
             tables = {**self.tables, MAIN: Join(key=key, **options)}
             same = ("file", "root", "layout", "exclude", "groups", "classes", "separator", "on_unreadable")
-            values = {
-                name: getattr(self, name) for name in (*same, "unknown_labels", "match", "keep", "drop", "lenient")
-            }
+            answers = ("unknown_labels", "match", "only_bare_names", "keep", "drop", "lenient")
+            values = {name: getattr(self, name) for name in (*same, *answers)}
             recipe = Recipe(roles=parse_roles(self.roles, tables), tables=tables, **values)
             if self.label_columns:
                 recipe = recipe.with_role("class" if self.one_hot else "labels", Flags(self.label_columns))

@@ -52,8 +52,10 @@ class Folder(Plugin):
         `match` overrules the key of that name for one table.
         unknown_labels: as in `csv`, if the role `labels` joins columns of 0 and 1: `"t.csv:mass+t.csv:cyst"`.
         match: for a row with a label whose path leads to no image: `name` searches `root` for it, and `path` counts it
-        as missing. With null, the reading stops if a search would find one. A table without labels may always hold bare
-        names.
+        as missing. With null, the reading stops if a search would find one. A table without labels and a split list may
+        always hold bare names.
+        only_bare_names: `match: name` takes only names without folders that fit one image each, and stops at any other
+        row that needs a search. `init` sets it if it has matched such names without a question.
         keep: doubtful labels that count: `hidden` or `struck` rows, rows with a cell such as `status=rejected`, or a
         class such as `NA`. The reading stops at each until this key or the next names it.
         drop: those that are left out. It also takes any other class.
@@ -73,6 +75,7 @@ class Folder(Plugin):
         tables: dict[str, Join] = Field(default={}, exclude_if=lambda tables: not tables)
         unknown_labels: UnknownLabels = Field(default={}, exclude_if=lambda meanings: not meanings)
         match: Match | None = Field(default=None, exclude_if=operator.not_)
+        only_bare_names: bool = Field(default=False, exclude_if=operator.not_)
         keep: Names = Field(default=(), exclude_if=operator.not_)
         drop: Names = Field(default=(), exclude_if=operator.not_)
         lenient: bool = Field(default=False, exclude_if=operator.not_)

@@ -45,6 +45,9 @@ A side table may be about other images too, so its doubtful rows only give warni
 are about these images, so an ambiguous row is an error. Each row of the main table also adds an image.
 """
 
+Keyed = Sequence[tuple[TableFile, Mapping[str, list[TableRow]]]]
+"""Some tables, each with its rows by their keys."""
+
 DOUBTS = {
     "ambiguous rows": "may mean several images and are not used",
     "rows for other folders": "fit only other folders and are not used",
@@ -112,6 +115,8 @@ class JoinedTable:
             self.rows |= {path: self._closest(rows, path) for path, rows in self.rows.items() if len(rows) > 1}
         if self._matching == "ask" and self._unmatched and self._index.images:
             self._ask_for_names()
+        if self._matching == "bare" and self._index.images and not self.join.matches:
+            self._require_bare_names(keyed)
         if self._matching == "warn" and not self.join.matches:
             self._warn_of_paths(keyed)
         return self
@@ -128,7 +133,7 @@ class JoinedTable:
     def _searches(self, file: TableFile) -> bool:
         """Whether the keys of a table are looked up, and are not paths."""
         has_unique_names = isinstance(file.text, NamedTable) and file.text.export.has_unique_names
-        is_allowed = self._matching in ("name", "warn", "lenient") or (has_unique_names and self._matching == "ask")
+        is_allowed = has_unique_names if self._matching == "ask" else self._matching != "path"
         return bool(self.join.matches) or (is_allowed and bool(self._index.images))
 
     def _ask_for_names(self) -> None:
@@ -138,19 +143,45 @@ class JoinedTable:
         if unsure := search._about_names(self._unmatched, has_paths=has_paths):
             raise_or_skip(unsure)
 
-    def _warn_of_paths(self, keyed: Sequence[tuple[TableFile, Mapping[str, list[TableRow]]]]) -> None:
+    def _require_bare_names(self, keyed: Keyed) -> None:
+        """Raise Unsure if a row has got an image by a search for more than a bare name."""
+        searched = list[TableRow]()
+        used = {id(row) for path, rows in self.rows.items() if path in self._index.images for row in rows}
+        for file, rows in keyed:
+            others = [key for key in rows if not self._is_bare_name(key, file)]
+            found = ByPath(others, file.text.file.parent, self._index, any_extension=self.join.any_extension).found
+            searched += [row for key in others if not found[key] for row in rows[key] if id(row) in used]
+        if is_skipping():
+            self._count_as_damaged(searched)
+        elif searched and (unsure := self._about_names(searched, has_paths=False)):
+            unsure.hint = "if the table means these images, delete `only_bare_names` in data.params; or else correct it"
+            raise unsure
+
+    def _is_bare_name(self, key: str, file: TableFile) -> bool:
+        """Whether a key has no folder but the prefix of its format, and the extension of its image or none."""
+        name = file.text.export.without_prefix(key) if isinstance(file.text, NamedTable) else key
+        return not has_folders(name) and bool(self._index.with_copies(name, {}))
+
+    def _count_as_damaged(self, rows: Iterable[TableRow]) -> None:
+        self.errors += [(row, DataError(f"no image has the path {self._written_key(row)!r}")) for row in rows]
+
+    def _warn_of_paths(self, keyed: Keyed) -> None:
         """Add a warning if a row has got an image by its name, although its path leads into other folders."""
-        foreign, has_paths = list[TableRow](), False
+        foreign = list[TableRow]()
+        has_paths = False
         for file, rows in keyed:
             found = ByPath(rows, file.text.file.parent, self._index, any_extension=True).found
             missing = (key for key in rows if not found[key] and self._has_other_folders(key))
             foreign += [row for key in missing for row in rows[key]]
             has_paths |= any(found.values())
         if is_skipping():  # a warning would stop the run
-            self.errors += [(row, DataError(f"no image has the path {self._written_key(row)!r}")) for row in foreign]
-        elif foreign and (unsure := self._about_names(foreign, has_paths=has_paths)):
-            cure = f"add `match: path` to the entry {self._pattern} in `tables`" if has_paths else "correct its paths"
-            fix = f"if the table means these images, add `match: name` to data.params; otherwise {cure}"
+            self._count_as_damaged(foreign)
+            return
+        may_be_missing = has_paths and self._kind == "side"  # a split list has no entry that could say so
+        if foreign and (unsure := self._about_names(foreign, has_paths=may_be_missing)):
+            entry = f"the entry {self._pattern} in `tables`" if self._kind == "side" else "data.params"
+            cure = "add `match: path` there" if may_be_missing else "correct its paths"
+            fix = f"if it means these images, add `match: name` to {entry}; otherwise {cure}"
             self.unsettled.append(replace(unsure.as_warning(FOREIGN_PATHS), fix=fix, paths=[self._pattern]))
 
     def _has_other_folders(self, key: str) -> bool:
@@ -166,6 +197,9 @@ class JoinedTable:
         row = rows[0]
         found = f"{namesakes[row.table, row.number]} has that name"
         others = f"; {len(rows):,} rows are like this" if rows[1:] else ""
+        lost = next((own for own in without_path if (own.table, own.number) not in namesakes), None)
+        if lost and not has_folders(self._written_key(row)):  # such as a row of totals
+            others += f"; no image has the name {self._written_key(lost)!r}"
         message = f"{row.at}no image has the path {self._written_key(row)!r}, but {found}{others}"
         if not has_paths:
             return Unsure(message, [({"match": "name"}, "take such images; if it means others, correct the table")])
@@ -311,6 +345,9 @@ class JoinedTable:
             return self._likely_images(file, found, found, found)
         in_folder = of_own_folder(found, file.text.file, self._index.root, file.fields)
         in_part = of_own_part(in_folder, file.text.file, self._index.root, file.fields)
+        if self._matching == "bare" and not self.join.matches:
+            several = {key: in_part[key] for key in rows if in_part[key][1:]}
+            self.errors += [(rows[key][0], ambiguous_name(key, paths)) for key, paths in several.items()]
         return self._likely_images(file, found, in_folder, in_part)
 
     def _converted(self, found: ImagesByKey, file: TableFile) -> Iterator[tuple[str, list[str]]]:

@@ -84,6 +84,7 @@ class Recipe:
     old: OldRules | None = None
     unknown_labels: Meanings = field(default_factory=dict)
     match: Match | None = None
+    only_bare_names: bool = False
     keep: tuple[str, ...] = ()
     drop: tuple[str, ...] = ()
     lenient: bool = False
@@ -98,11 +99,12 @@ class Recipe:
         """How the rows of a table, or of a split list, find their images."""
         if self.lenient:
             return "lenient"
-        if table is None:
-            return "name"
+        if table is not None and (own := self.tables[table].match):
+            return own
+        match: Matching | None = "bare" if self.match == "name" and self.only_bare_names else self.match
         if table in self.label_tables:
-            return self.tables[table].match or self.match or "ask"
-        return self.tables[table].match or ("name" if self.match == "name" else "warn")
+            return match or "ask"
+        return "name" if match == "name" else "warn"
 
     @property
     def target(self) -> str:

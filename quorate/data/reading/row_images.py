@@ -17,9 +17,10 @@ from quorate.data.reading.table_scope import ImagesByKey
 Match = Literal["path", "name"]
 """The user's choice. With `path`, a row whose path leads to no image is missing. With `name`, it is searched for."""
 
-Matching = Match | Literal["ask", "warn", "lenient"]
+Matching = Match | Literal["ask", "bare", "warn", "lenient"]
 """`ask` takes paths, but stops if names would find more. `warn` takes names, but reports a path that leads elsewhere.
 
+`bare` takes bare names, but stops at one that fits several images, and if any other cell needs a search.
 `lenient` takes any name, and ignores formats and hashes.
 """
 

@@ -141,9 +141,10 @@ class ImageRows:
         if not (pattern := self.recipe.split_lists):
             return
         index = ImageIndex(self.fields.index.root, self.found.images)
-        lists = JoinedTable(Join(key=("column1",), header=False), index, "list", matching=self.recipe.matching()).read(
-            pattern
-        )
+        join = Join(key=("column1",), header=False)
+        lists = JoinedTable(join, index, "list", matching=self.recipe.matching()).read(pattern)
+        lists.drop(row for row, _ in lists.errors)  # only where errors are skipped
+        self.findings += lists.unsettled
         parts = split_names([file.fields for file in lists.files])
         self.split_names = {file.text.file.name: parts[file.name] for file in lists.files}
         for path, (first, *others) in lists.rows.items():

@@ -103,25 +103,15 @@ def read_with_groups(reading: Reading, files: Files, cache: Path) -> tuple[Readi
     Raises DataError, and Question for the warnings that the user must answer.
     """
     reading, data, images = _grouped(reading, files, cache)
-    foreign = [name for own in images.findings if own.kind == FOREIGN_PATHS for name in own.paths]
+    tables = reading.recipe.tables
+    foreign = [name for own in images.findings if own.kind == FOREIGN_PATHS for name in own.paths if name in tables]
     if foreign and files.choices.match == "path":
-        tables = reading.recipe.tables
         answered = {name: tables[name].model_copy(update={"match": "path"}) for name in foreign}
         reading = reading.with_recipe(tables={**tables, **answered})
         data, images = read(reading, cache)
-    findings = [*images.findings, *_without_plain_names(reading.recipe, files)]
-    if finding := next((own for own in findings if own.readings), None):
+    if finding := next((own for own in images.findings if own.readings), None):
         raise _question(finding, reading, files.choices)
     return reading, data, images
-
-
-def _without_plain_names(recipe: Recipe, files: Files) -> list[Finding]:
-    """Return the warnings that `match: name` hides, if only the plain names of the labels have led to it."""
-    if files.choices.match or not recipe.match:
-        return []
-    values = FieldValues(files.tables.all_images, recipe.tables, matching=replace(recipe, match=None).matching)
-    others = (name for name, join in recipe.tables.items() if not (name in recipe.label_tables or join.matches))
-    return [finding for name in others for finding in values.table(name).unsettled]
 
 
 def found_by_name(recipe: Recipe, files: Files) -> list[Finding]:
@@ -132,11 +122,13 @@ def found_by_name(recipe: Recipe, files: Files) -> list[Finding]:
 
 
 def _question(finding: Finding, reading: Reading, choices: Choices) -> Question:
-    """Return the question about a warning. The user may also refuse the groups that were preselected from its table."""
+    """Return the question about a warning. The user may also refuse the groups or the split that its table gives."""
     answers = [(Option(**params), does) for params, does in finding.readings]
     tables = {column.table for column in columns_in(*reading.recipe.roles.get("group", ()))}
     if "group" not in choices.roles and not tables.isdisjoint(finding.paths):
         answers.append((Option(roles={"group": ()}), "take no groups"))
+    if reading.recipe.split_lists in finding.paths:
+        answers.append((Option(roles={"split": ()}), "take no split"))
     return Question(finding.text, answers)
 
 

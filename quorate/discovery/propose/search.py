@@ -16,7 +16,7 @@ from quorate.data.reading.path_patterns import literal, placeholders_in
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.tables import Join
 from quorate.discovery.options import Answer, Option, Question
-from quorate.discovery.propose.bare_names import has_plain_names
+from quorate.discovery.propose.bare_names import with_answers
 from quorate.discovery.propose.captions import classes_or_captions, readings_beside, text_files_hint
 from quorate.discovery.propose.class_answers import class_answers
 from quorate.discovery.propose.fields import DIGIT, ColumnField, Field, PathField, class_candidates
@@ -123,8 +123,7 @@ def _excluding(reading: Reading, patterns: list[str], findings: list[Finding]) -
 def _finished(reading: Reading, files: Files) -> Reading:
     """The reading as it would be written down."""
     choices = files.choices
-    match = choices.match or ("name" if reading.recipe.root and has_plain_names(reading.recipe, files) else None)
-    reading = reading.with_recipe(match=match, keep=choices.keep, drop=choices.drop)
+    reading = replace(reading, recipe=with_answers(reading.recipe, files))
     if choices.match != "name":
         reading = reading.with_recipe(tables=_with_own_extensions(reading.recipe))
     if not choices.names_split:

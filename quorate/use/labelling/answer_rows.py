@@ -14,6 +14,7 @@ from quorate.data.reading.path_patterns import Fields
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.tables import plain, raise_row_errors
 from quorate.discovery.options import asking
+from quorate.discovery.propose.bare_names import Names, are_plain
 from quorate.discovery.propose.columns import Columns
 from quorate.discovery.propose.sheets import read_sheet
 from quorate.discovery.propose.tables import Family
@@ -70,4 +71,6 @@ def _recipe(file: Path, archive: Archive, classes: Sequence[str], choices: Choic
     family = Family(file, [(columns, {})])
     join = family.join().model_copy(update={} if choices.match == "name" else {"any_extension": False})
     roles = {"class": (Column(MAIN, family.column(sheet, columns.target)),)}
-    return Recipe(file, tables={MAIN: join}, roles=roles, match=choices.match, keep=choices.keep, drop=choices.drop)
+    names = Names(file, {}, columns.whole.values(columns.whole.path), columns.whole.export)
+    match = choices.match or ("name" if are_plain([names], archive) else None)
+    return Recipe(file, tables={MAIN: join}, roles=roles, match=match, keep=choices.keep, drop=choices.drop)

@@ -15,6 +15,7 @@ from quorate.data.reading.rows import ImageRows
 from quorate.data.reading.tables import plain
 from quorate.data.selection import SELECTION_COLUMN
 from quorate.discovery.options import asking
+from quorate.discovery.propose.bare_names import with_answers
 from quorate.discovery.propose.captions import readings_beside
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.folders import folder_readings
@@ -40,7 +41,7 @@ def earlier_rows(listing: Listing, choices: Choices, classes: Sequence[str], cac
     files = listing.files
     for reading in sorted((files.tables.reading(*own) for own in files.families), key=lambda own: -own.score):
         if _is_meant(reading, classes):
-            return _of_reading(listing, reading)
+            return _of_reading(listing, replace(reading, recipe=with_answers(reading.recipe, files)))
     if rows := _of_folders(listing, classes):
         return rows, "the class folders"
     for reading in readings_beside(files):
@@ -69,8 +70,7 @@ def _of_reading(listing: Listing, reading: Reading) -> tuple[Rows, str]:
         name = recipe.file.name if recipe.file else "*.txt"
         hint = advise("to give them one class each anyway, add {}", Flag("exclude", name))
         raise other_kind(source, recipe.target, hint)
-    choices = listing.files.choices
-    found = ImageRows(replace(recipe, match=choices.match, keep=choices.keep, drop=choices.drop))
+    found = ImageRows(recipe)
     root = found.fields.index.root
     columns = {role: found.fields.of(recipe.roles[role][0]) for role in ROLES if role in recipe.roles}
     if found.main and SELECTION_COLUMN in map(plain, found.main.header):

@@ -13,6 +13,7 @@ from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.stored_hashes import HASH_COLUMN
 from quorate.data.reading.tables import Join, TableFile, TableRow, plain, raise_row_errors
 from quorate.discovery.options import asking
+from quorate.discovery.propose.bare_names import Names, are_plain
 from quorate.infra.formats.tables import Table
 from quorate.schemas.names import reading
 from quorate.use.labelling.events import Row
@@ -59,7 +60,9 @@ class TableQuestions:
             return {}
         exact = {place for place, row in self._rows.items() if cells.exact(row.picture.path) is not None}
         index = ImageIndex(self._listing.folder, {name: {} for name in self._listing.names})
-        table = JoinedTable(self._join, index, "main", matching=self._choices.match or "ask")
+        written = Names(self._text.file, {}, [self._rows[place].picture.path for place in unhashed])
+        matching = self._choices.match or ("bare" if are_plain([written], index) else "ask")
+        table = JoinedTable(self._join, index, "main", matching=matching)
         table.add([self._file(vague | exact)])
         raise_row_errors([(row, error) for row, error in table.errors if row.number - 1 in vague])
         names = {row.number - 1: name for name, rows in table.rows.items() if name in index.images for row in rows}
