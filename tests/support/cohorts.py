@@ -11,6 +11,8 @@ import numpy as np
 from PIL import Image
 
 CLASSES = ("cyst", "mass", "scar", "wart")
+WORDS = dict(zip(CLASSES, ("boat", "fish", "star", "tree"), strict=True))
+"""Names that the bundled CLIP can tell apart. They say nothing about the pictures, so zero-shot only guesses."""
 OWNERS = ("north", "south")
 LAYOUT = "{owner}/{class}/{group}_*"
 SIDE = 32

@@ -14,6 +14,7 @@ import structlog
 from click.testing import CliRunner
 
 from quorate.cli.app import main
+from quorate.infra.terminal.status_line import LiveDisplay
 
 TERMINAL = {"COLUMNS": "80", "LINES": "24"} | dict.fromkeys(("FORCE_COLOR", "TTY_COMPATIBLE", "TTY_INTERACTIVE"))
 """None removes a variable."""
@@ -43,6 +44,7 @@ def shell(line, *, code=0, answers=None):
     with ExitStack() as stack:
         _keep_process(stack)
         stack.enter_context(mock.patch.object(sys, "argv", shlex.split(line)))
+        stack.enter_context(mock.patch.object(LiveDisplay, "remind_if_due"))  # only a slow machine prints reminders
         out, _, screen = stack.enter_context(CliRunner().isolation(answers, TERMINAL))
         ended = _exit_code()
         sys.stdout.flush()
