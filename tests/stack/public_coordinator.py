@@ -27,15 +27,14 @@ class Coordinator:
     def keys(self) -> Path:
         return self.root / "coordinator/.quorate/up"
 
-    def type(self, line: str, where: str = "coordinator", status: int = 0) -> str:
+    def type(self, line: str, where: str = "coordinator", status: int = 0, **variables: str) -> str:
         (self.root / where).mkdir(exist_ok=True)
-        done = run(as_command(line), cwd=self.root / where, env=os.environ, timeout=400)
+        done = run(as_command(line), cwd=self.root / where, env=os.environ | variables, timeout=400)
         assert done.returncode == status, done.stdout + done.stderr
         return done.stdout + done.stderr
 
-    def keep_running(self, line: str, where: str) -> Child:
-        command = as_command(line, stays=True)
-        self.children.append(start("shell", command, self.root / where, cwd=self.root / where))
+    def keep_running(self, line: str, where: str, **variables: str) -> Child:
+        self.children.append(start("shell", as_command(line), self.root / where, cwd=self.root / where, env=variables))
         return self.children[-1]
 
     def hand_over(self, name: str, where: str) -> None:
@@ -50,11 +49,11 @@ class Coordinator:
         return redis.Redis.from_url(credentials.state, password=credentials.password, ssl_ca_data=credentials.ca)
 
 
-def as_command(line: str, *, stays: bool = False) -> list[str]:
+def as_command(line: str) -> list[str]:
     """A command that can be forked, unless the line needs a shell."""
-    if re.fullmatch(r"quorate [\w ./-]+", line):
+    if re.fullmatch(r"quorate [\w ./=-]+", line):
         return [sys.executable, "-m", *line.split()]
-    return ["sh", "-c", line.replace("quorate ", "exec quorate ", 1) if stays else line]
+    return ["sh", "-c", line]
 
 
 def ready(child: Child, text: str = '"event": "ready"') -> None:

@@ -94,12 +94,15 @@ def settings(redis: Redis, s3: S3, cache: Path) -> Settings:
     return Settings.model_validate({name.removeprefix("QUORATE_").lower(): value for name, value in pairs})
 
 
-def eventually(fact: Callable[[], bool], what: str, within_s: float = HANGS_S) -> None:
-    """Wait for a fact; a failure if it does not come true in time."""
+def eventually(fact: Callable[[], object], what: str, within_s: float = HANGS_S) -> None:
+    """Wait for a fact; a failure if it does not come true in time. The more a look costs, the rarer the looks are."""
     until = time.monotonic() + within_s
-    while not fact():
-        assert time.monotonic() < until, f"not within {within_s:g} s: {what}"
-        time.sleep(0.05)
+    while True:
+        looked_at = time.monotonic()
+        if fact():
+            return
+        assert looked_at < until, f"not within {within_s:g} s: {what}"
+        time.sleep(min(0.05 + 10 * (time.monotonic() - looked_at), 2.0))
 
 
 def asked_to_tell(bus: str) -> None:

@@ -48,6 +48,7 @@ from quorate.workers.execution.site import machine_digest, site_secret
 from tests.stack.processes import Process, sessions
 from tests.stack.public_coordinator import Coordinator, ready
 from tests.stack.servers import HANGS_S, eventually, needed, needs_haproxy, refusing_writes
+from tests.stack.sites import exported
 from tests.support.site_federation import ledger_of
 from tests.support.site_images import write_site_images
 from tests.support.toys import Office, written
@@ -113,8 +114,8 @@ def after_a_run(coordinator: Coordinator) -> Coordinator:
     (coordinator.root / "west/site.yaml").write_text(
         "data: {name: folder, params: {root: images}}\npolicy: {protection: none}\n"
     )
-    env = f"export SSL_CERT_FILE={coordinator.keys / 'gateway/ca.pem'}; . ./west.env"
-    ready(coordinator.keep_running(f"{env} && quorate worker --site west --data site.yaml", "west"))
+    env = exported(coordinator.root / "west/west.env") | {"SSL_CERT_FILE": str(coordinator.keys / "gateway/ca.pem")}
+    ready(coordinator.keep_running("quorate worker --site west --data site.yaml", "west", **env))
     (coordinator.root / "coordinator/joint.yaml").write_text(EXPERIMENT)
     coordinator.type("quorate submit joint.yaml")
     coordinator.type("quorate watch joint")
@@ -360,7 +361,8 @@ def test_a_rotated_key_holder_joins_again_and_is_out_when_it_is_removed(coordina
         ready(child := coordinator.keep_running("quorate join second.invitation", "second"), "is connected")
         child.stop()
         passwords.append(read_invitation(coordinator.root / "second" / CREDENTIALS).password)
-        coordinator.type("quorate keys retire second && quorate keys rotate second")
+        coordinator.type("quorate keys retire second")
+        coordinator.type("quorate keys rotate second")
     assert len(set(passwords)) == 2 and coordinator.states()["second"]["keys"] == 2
     (coordinator.root / "second/second.invitation").unlink()  # a service would still name it
     (coordinator.root / "second/shell.log").unlink()
@@ -465,8 +467,9 @@ def test_the_waits_for_a_removed_key_holder_and_for_a_site_that_hangs_and_is_rem
     os.killpg(south.process.pid, signal.SIGINT)
     assert south.process.wait(HANGS_S) == 0
 
-    in_compose = "QUORATE_COMMANDS='*: docker compose exec service quorate {}' quorate site remove south"
-    said_then = coordinator.type(in_compose)
+    said_then = coordinator.type(
+        "quorate site remove south", QUORATE_COMMANDS="*: docker compose exec service quorate {}"
+    )
     assert re.search("run hung waits for south.*: docker compose exec service quorate watch hung", said_then)
     assert Stop.REMOVED.words("south") in " ".join(coordinator.type("quorate watch hung").split())
     assert "to do at south" not in coordinator.type("quorate runs") + coordinator.type("quorate site list")

@@ -75,7 +75,7 @@ def test_a_coordinator_on_minio_is_refused_until_its_store_is_moved(of_minio: Pa
     with chdir(tmp_path):
         refused = command("up").exception
     assert isinstance(refused, ConfigError) and "--move-store" in refused.hint and not (of_minio / "s3").exists()
-    with up(tmp_path, "--workers", "0", "--move-store"):
+    with up(tmp_path, "--workers", "0", "--move-store", is_forked=False):  # forks have no command line of their own
         assert "copied 3 objects to SeaweedFS" in said(tmp_path)
         assert "warning" not in said(tmp_path)
         env = read_environment(of_minio / "env")

@@ -17,8 +17,8 @@ from quorate.infra.local.local_flower import Flower
 from quorate.infra.local.local_servers import Redis
 from quorate.infra.site_access import site_access
 from tests.stack.processes import sessions
-from tests.stack.servers import HANGS_S
-from tests.support.up_process import UP, WITHIN_S, eventually, said, up
+from tests.stack.servers import HANGS_S, eventually
+from tests.support.up_process import UP, WITHIN_S, said, up
 
 
 def test_what_it_prints_works_and_ctrl_c_leaves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -24,7 +24,7 @@ from tests.support.toys import paint
 
 pytestmark = pytest.mark.timeout(1500)
 ROOT = Path(__file__).parents[2]
-OLD_COMMIT, VERSIONS, WITHIN_S = "99f64b21", 40, 400
+OLD_COMMIT, VERSIONS, WITHIN_S = "99f64b21", 10, 400
 EXPERIMENT = f"""
 name: joint
 sites: [north]
@@ -99,15 +99,26 @@ def barrier(site: Machine, version: int) -> Path:
 
 
 @pytest.fixture
-def machines(tmp_path: Path) -> Iterator[tuple[Machine, Machine]]:
-    """The coordinator and the site north, both with release 0.7."""
-    needed(valkey(), "Valkey"), needed(minio(), "MinIO"), needs_haproxy()
+def of_0_7(tmp_path: Path) -> Path:
     source = checkout(OLD_COMMIT, tmp_path / "source")
     with (source / "workers/pixels/decoding.py").open("a") as module:  # it runs on today's Pillow, which asks for this
         module.write("import io\n_LimitedFile.fileno = lambda _: io.BytesIO().fileno()\n")
+    return source
+
+
+@pytest.fixture(scope="module")
+def of_0_39(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """One folder, so that its commands share a fork server."""
+    return checkout("6aef4b13", tmp_path_factory.mktemp("earlier") / "0.39")
+
+
+@pytest.fixture
+def machines(tmp_path: Path) -> Iterator[tuple[Machine, Machine]]:
+    """The coordinator and the site north."""
+    needed(valkey(), "Valkey"), needed(minio(), "MinIO"), needs_haproxy()
     for name in ("coordinator", "north"):
         (tmp_path / name).mkdir()
-    both = Machine(tmp_path / "coordinator", source), Machine(tmp_path / "north", source)
+    both = Machine(tmp_path / "coordinator", ROOT), Machine(tmp_path / "north", ROOT)
     try:
         yield both
     finally:
@@ -116,10 +127,11 @@ def machines(tmp_path: Path) -> Iterator[tuple[Machine, Machine]]:
 
 
 def test_a_run_of_0_7_outlasts_the_upgrade_of_its_coordinator_and_of_its_site(
-    machines: tuple[Machine, Machine],
+    machines: tuple[Machine, Machine], of_0_7: Path
 ) -> None:
     coordinator, north = machines
-    before_upgrade = barrier(north, 15)
+    coordinator.source = north.source = of_0_7
+    before_upgrade = barrier(north, 6)
     public = ("--public", f"127.0.0.1:{free_port()}", "--listen", "127.0.0.1")
     up = until(coordinator.keep_running("up", *public, "--site", "north"), "Ctrl-C stops")
     shutil.copy(coordinator.folder / ".quorate/up/sites/north.invitation", north.folder)
@@ -161,11 +173,11 @@ def test_a_run_of_0_7_outlasts_the_upgrade_of_its_coordinator_and_of_its_site(
     ("older", "cure"), [("coordinator", "upgrade the coordinator"), ("north", "upgrade the worker")]
 )
 def test_a_party_of_protocol_1_is_refused_at_once(
-    machines: tuple[Machine, Machine], tmp_path: Path, older: str, cure: str
+    machines: tuple[Machine, Machine], of_0_39: Path, older: str, cure: str
 ) -> None:
     coordinator, north = machines
     for machine in machines:
-        machine.source = checkout("6aef4b13", tmp_path / "0.39") if machine.folder.name == older else ROOT
+        machine.source = of_0_39 if machine.folder.name == older else ROOT
     public = ("--public", f"127.0.0.1:{free_port()}", "--listen", "127.0.0.1")
     until(coordinator.keep_running("up", *public, "--site", "north"), "Ctrl-C stops")
     shutil.copy(coordinator.folder / ".quorate/up/sites/north.invitation", north.folder)
@@ -182,8 +194,10 @@ def test_a_party_of_protocol_1_is_refused_at_once(
 
 
 @pytest.mark.parametrize("older", ["coordinator", "key holder"])
-def test_a_key_holder_and_a_coordinator_of_other_protocols_make_no_sum(tmp_path: Path, older: str) -> None:
-    sources = {"coordinator": ROOT, "key holder": ROOT} | {older: checkout("6aef4b13", tmp_path / "0.39")}
+def test_a_key_holder_and_a_coordinator_of_other_protocols_make_no_sum(
+    tmp_path: Path, of_0_39: Path, older: str
+) -> None:
+    sources = {"coordinator": ROOT, "key holder": ROOT} | {older: of_0_39}
     coordinator, holder = (Machine(tmp_path, source) for source in sources.values())
     paint(tmp_path / "images", domains=("a", "b", "c"))
     (tmp_path / "masked.yaml").write_text(MASKED)

@@ -1,12 +1,12 @@
 """Starts `python -m quorate...` as a fork of a process that has imported torch and open_clip, which take ten seconds.
 
 The fork is a real process with its own environment, output and exit status. Tests of what a command imports,
-or prints while it loads, must use `subprocess`.
+or prints while it loads, must use `subprocess`. The lasting parts that a fork starts, such as the service of
+`quorate up` and its loops, are forks too.
 """
 
 import atexit
 import contextlib
-import functools
 import json
 import os
 import select
@@ -17,13 +17,17 @@ import sys
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import IO, Any, cast
+from typing import IO, TYPE_CHECKING, Any, cast
 
-from quorate.infra.local import child_process
+if TYPE_CHECKING:
+    from quorate.infra.local.child_process import Child
 
 ROOT = Path(__file__).parents[2]
 READ_AT_START = {"PYTHONPATH": str(ROOT), "OMP_NUM_THREADS": "1", "LD_PRELOAD": ""}
 """Variables that a fork cannot change, and their values in the fork server."""
+FORKED_MODULES = ("quorate", "celery", "tests.stack.")
+SERVERS: dict[str, socket.socket] = {}
+"""The connections to the fork servers, by the checkout from which each has imported Quorate."""
 Command = Sequence[str | Path]
 
 
@@ -32,11 +36,16 @@ def clean_environment() -> dict[str, str]:
     return os.environ | {"PYTHONPATH": str(ROOT), "COLUMNS": "120", "OMP_NUM_THREADS": "1"}
 
 
-@functools.cache
-def _server() -> socket.socket:
-    """The connection to this process's fork server, which starts at the first call."""
+def _server(source: str) -> socket.socket:
+    """The connection to the fork server of a checkout, which starts at the first call."""
+    if source not in SERVERS:
+        SERVERS[source] = _start_server(source)
+    return SERVERS[source]
+
+
+def _start_server(source: str) -> socket.socket:
     ours, theirs = socket.socketpair()
-    command = [sys.executable, "-m", "tests.support.fork_server_main"]
+    command = [sys.executable, "-m", "tests.support.fork_server_main", source]
     pipe = subprocess.PIPE  # if the streams of the server could seek, those of its forks would try to
     with theirs:
         server = subprocess.Popen(command, stdin=theirs, stdout=pipe, stderr=pipe, env=clean_environment(), cwd=ROOT)
@@ -47,10 +56,17 @@ def _server() -> socket.socket:
     return ours
 
 
+def _source(env: Mapping[str, str]) -> str | None:
+    """The checkout that PYTHONPATH names, such as that of an earlier release; None if it names anything else."""
+    source, *others = set(env.get("PYTHONPATH", str(ROOT)).split(os.pathsep))
+    return source if not others and Path(source, "quorate").is_dir() else None
+
+
 class Forked:
     """A forked command, with the methods of `subprocess.Popen` to watch and signal it.
 
     env: all of its variables. beside: the pid of a process whose network and mounts it shares.
+    has_input: it reads what is written to `stdin`. fds: open files that it gets under the same numbers.
     """
 
     def __init__(
@@ -63,18 +79,27 @@ class Forked:
         *,
         own_session: bool = False,
         beside: int | None = None,
+        has_input: bool = False,
+        fds: Sequence[int] = (),
     ) -> None:
         self.args, self.returncode = [str(word) for word in command], cast("int | None", None)
+        job = {
+            "argv": self.args[self.args.index("-m") + 1 :],
+            "cwd": os.path.abspath(cwd or "."),
+            "env": {"OMP_NUM_THREADS": "1", **env},
+            "own_session": own_session,
+            "beside": beside,
+            "numbers": [0, 1, 2, *fds],
+        }
+        server = _server(_source(env) or str(ROOT))
+        reading, writing = os.pipe() if has_input else (os.open(os.devnull, os.O_RDONLY), None)
+        self.stdin = None if writing is None else os.fdopen(writing, "wb")
         ours, theirs = socket.socketpair()
         with ours, theirs:
-            socket.send_fds(_server(), [b"."], [theirs.fileno(), out.fileno(), err.fileno()])
-            job = {
-                "argv": self.args[2:],
-                "cwd": os.path.abspath(cwd or "."),
-                "env": dict(env),
-                "own_session": own_session,
-                "beside": beside,
-            }
+            socket.send_fds(
+                server, [b"."], [theirs.fileno(), server.fileno(), reading, out.fileno(), err.fileno(), *fds]
+            )
+            os.close(reading)
             ours.sendall(f"{json.dumps(job)}\n".encode())
             self._channel = ours.detach()
         self.pid = self._read_number()
@@ -117,8 +142,23 @@ class Forked:
 
 def can_fork(command: Command, env: Mapping[str, str]) -> bool:
     """Whether it is a module of ours, and no variable changes how Python starts."""
-    is_ours = list(command[:2]) == [sys.executable, "-m"] and str(command[2]).startswith("quorate")
-    return is_ours and all(env.get(name, value) == value for name, value in READ_AT_START.items())
+    words = [str(word) for word in command if word != "-P"]
+    is_ours = words[:2] == [sys.executable, "-m"] and words[2].startswith(FORKED_MODULES)
+    starts_alike = all(env.get(name, value) == value for name, value in READ_AT_START.items() if name != "PYTHONPATH")
+    return is_ours and starts_alike and _source(env) is not None
+
+
+class ForkingPopen(subprocess.Popen):
+    """Stands in for `subprocess.Popen`, and makes a fork of a module that gets a session of its own and a log."""
+
+    beside: int | None = None
+
+    def __new__(cls, args: Any, *more: Any, **how: Any) -> Any:
+        env, log = how.get("env") or os.environ, how.get("stdout")
+        if not (how.get("start_new_session") and how.get("stderr") == subprocess.STDOUT and can_fork(args, env)):
+            return super().__new__(cls)
+        files = {"has_input": how.get("stdin") == subprocess.PIPE, "fds": how.get("pass_fds", ())}
+        return Forked(args, env, how.get("cwd"), log, log, own_session=True, beside=cls.beside, **files)
 
 
 def start(
@@ -129,8 +169,10 @@ def start(
     env: Mapping[str, str] | None = None,
     cwd: Path | None = None,
     beside: int | None = None,
-) -> child_process.Child:
+) -> "Child":
     """As `child_process.start`, which it calls for a command that cannot be forked."""
+    from quorate.infra.local import child_process  # only here: a fork server chooses from where it imports Quorate
+
     whole, log = {**os.environ, **(env or {})}, folder / f"{name}.log"
     if not can_fork(command, whole):
         assert not beside, "only a fork can enter namespaces"

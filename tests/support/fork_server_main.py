@@ -1,9 +1,12 @@
 """The program behind fork_server.py: it imports the slow libraries once, and forks for each `python -m MODULE`.
 
-A request is one byte on standard input with three files: a socket for the job and its answers, stdout and stderr.
+Its argument is the checkout from which it imports Quorate. A request is one byte on standard input with open files:
+a socket for the job and its answers, the way to this server, and the files that the job gets.
 """
 
 import atexit
+import contextlib
+import fcntl
 import gc
 import importlib
 import json
@@ -11,13 +14,35 @@ import os
 import runpy
 import signal
 import socket
+import subprocess
 import sys
 import warnings
 import weakref
 from typing import Any
 
-COMMANDS = (f"quorate.cli.{name}" for name in ("run", "check", "report", "init", "predict"))
-PRELOADED = ("open_clip", "minio", "quorate.orchestrator.launching.launcher", *COMMANDS)
+from tests.support import fork_server
+
+COMMANDS = (
+    "run",
+    "check",
+    "report",
+    "init",
+    "predict",
+    "audit",
+    "runs",
+    "submit",
+    "watch",
+    "site",
+    "join",
+    "flower",
+    "up",
+)
+MODULES = (
+    "orchestrator.launching.launcher", "workers.execution.worker", "workers.execution.site", "workers.child_device",
+    "infra.celery_app", "infra.queues.celery_bus", "infra.object_store.s3_blobs", "api.submitting",
+    *(f"cli.{name}" for name in COMMANDS),
+)  # fmt: skip
+LIBRARIES = ("open_clip", "minio", "flower.command", "celery.worker.consumer", "celery.concurrency.prefork")
 SHARES_LIBRARIES = sys.platform != "darwin"
 """Apple's libraries fail in a forked process, so on a Mac each fork starts a new Python."""
 WITH_TORCH = """
@@ -32,6 +57,8 @@ runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)
 """The program of that Python. Like a fork it has torch already, so a command does not print that it starts."""
 CRASHED = 99
 """The exit status after an uncaught exception. Python's own is 1, which also means a failed run."""
+
+MOST_FILES = 16
 
 status = CRASHED
 
@@ -49,15 +76,16 @@ def serve() -> dict[str, Any]:
     """Fork for each request. Returns in the process that is to do the job."""
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps the children
     with socket.socket(fileno=os.dup(0)) as requests:
-        while files := socket.recv_fds(requests, 1, 3)[1]:
+        while files := socket.recv_fds(requests, 1, MOST_FILES)[1]:
             if os.fork() == 0:
+                requests.close()  # now, because one of the job's files may get its number
                 return supervise(*files)
             for file in files:
                 os.close(file)
     os._exit(0)
 
 
-def supervise(channel: int, out: int, err: int) -> dict[str, Any]:
+def supervise(channel: int, *files: int) -> dict[str, Any]:
     """Fork again, and report the child's pid and then its exit status. Returns in the child."""
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     with open(channel, closefd=False) as lines:
@@ -69,14 +97,27 @@ def supervise(channel: int, out: int, err: int) -> dict[str, Any]:
             enter_namespaces(neighbour)
         os.write(channel, b"%d\n" % os.getpid())
         os.close(channel)
-        for number, file in enumerate((os.open(os.devnull, os.O_RDONLY), out, err)):
-            os.dup2(file, number)
-            os.close(file)
+        fork_server.SERVERS[sys.argv[1]] = socket.socket(fileno=take_files(files, job.pop("numbers")))
+        fork_server.ForkingPopen.beside = os.getpid() if neighbour else None
+        subprocess.Popen = fork_server.ForkingPopen
         return job
     try:
+        for file in files:
+            os.close(file)
         os.write(channel, b"%d\n" % os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
     finally:
         os._exit(0)
+
+
+def take_files(files: tuple[int, ...], numbers: list[int]) -> int:
+    """Give all files but the first these numbers. Returns the new number of the first."""
+    server, *own = [fcntl.fcntl(file, fcntl.F_DUPFD_CLOEXEC, max(*files, *numbers) + 1) for file in files]
+    for file in files:
+        os.close(file)
+    for number, file in zip(numbers, own, strict=True):
+        os.dup2(file, number)
+        os.close(file)
+    return server
 
 
 def enter_namespaces(pid: int) -> None:
@@ -96,6 +137,7 @@ def execute(argv: list[str], cwd: str, env: dict[str, str]) -> int:
     importlib.reload(sys.modules["huggingface_hub.constants"])  # it reads the environment
     if env.get("PYTHONWARNINGS") == "ignore":
         warnings.simplefilter("ignore")
+    warnings.filterwarnings("ignore", ".* found in sys.modules after import", RuntimeWarning, "runpy")
     sys.argv, sys.path[0] = argv, cwd
     try:
         runpy.run_module(argv[0], run_name="__main__", alter_sys=True)
@@ -104,12 +146,23 @@ def execute(argv: list[str], cwd: str, env: dict[str, str]) -> int:
     return 0
 
 
+def preload(source: str) -> None:
+    """Import the libraries, and Quorate from this checkout."""
+    sys.path[:0] = [source, source]  # a job replaces the first
+    os.environ["REMAP_SIGTERM"] = "SIGQUIT"  # as a worker does before it imports billiard
+    for name in LIBRARIES:
+        importlib.import_module(name)
+    is_earlier = source != str(fork_server.ROOT)
+    for name in MODULES:
+        with contextlib.suppress(ModuleNotFoundError) if is_earlier else contextlib.nullcontext():
+            importlib.import_module(f"quorate.{name}")
+
+
 if __name__ == "__main__":
     atexit.register(leave)  # the first to be registered is the last to run
     gc.disable()
-    for name in PRELOADED if SHARES_LIBRARIES else ():
-        importlib.import_module(name)
-    assert "billiard" not in sys.modules, "a worker sets REMAP_SIGTERM before it imports that"
+    if SHARES_LIBRARIES:
+        preload(sys.argv[1])
     for finalizer in filter(lambda found: type(found) is weakref.finalize, gc.get_objects()):
         finalizer.atexit = False  # or each fork would unregister the operators of torch
     gc.freeze()

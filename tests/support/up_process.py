@@ -4,13 +4,12 @@ import os
 import signal
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from quorate.infra.local.local_servers import s3_program, valkey
-from tests.stack.servers import needed
+from tests.stack.servers import eventually, needed
 from tests.support.fork_server import Forked
 
 WITHIN_S = 300.0
@@ -19,7 +18,7 @@ UP = [sys.executable, "-m", "quorate.cli.app", "up", "--workers", "1"]
 
 @contextmanager
 def up(folder: Path, *options: str, is_forked: bool = True) -> Iterator[subprocess.Popen[bytes] | Forked]:
-    """A running `quorate up` in a folder, once it says what to type. is_forked: it need not load torch."""
+    """A running `quorate up` in a folder, once it says what to type. is_forked: it and its parts are forks."""
     needed(valkey(), "Valkey"), needed(s3_program(), "MinIO")
     clean = {name: value for name, value in os.environ.items() if not name.startswith("QUORATE_")}
     clean |= {"QUORATE_DEVICE": "cpu", "QUORATE_CACHE": str(folder / "cache")}
@@ -41,10 +40,3 @@ def up(folder: Path, *options: str, is_forked: bool = True) -> Iterator[subproce
 
 def said(folder: Path) -> str:
     return (folder / "out").read_text()
-
-
-def eventually(fact: Callable[[], bool], what: str) -> None:
-    until = time.monotonic() + WITHIN_S
-    while not fact():
-        assert time.monotonic() < until, f"not within {WITHIN_S} s: {what}"
-        time.sleep(0.05)

@@ -1,0 +1,3 @@
+from tests.stack.conftest import forked_parts
+
+__all__ = ["forked_parts"]
