@@ -74,6 +74,15 @@ def sites(redis_server, s3_server, tmp_path, program):
             broker.flushall()  # or the next test's worker takes the task that hangs
 
 
+def assert_goes_on_without_south(sites, name, **rounds):
+    """No task runs out of time, however slow the machine is. So the run ends only if it notices the hang."""
+    sites.run(name, task_s=3600, **rounds)
+    hung = sites.ended(name)
+    assert hung.final().cause == Stop.SETTLED and not hung.last().ledger["south"].lost
+    states = {e.facts["site"]: e.event for e in events(hung.journal(), "offline", "online")}
+    assert [site for site, state in states.items() if state == "offline"] == ["south"]
+
+
 @with_gpu
 def test_a_site_has_more_than_a_deadline_while_it_computes_but_not_while_it_hangs(sites):
     sites.run("computes")
@@ -82,23 +91,13 @@ def test_a_site_has_more_than_a_deadline_while_it_computes_but_not_while_it_hang
     assert slow.final().cause == Stop.SETTLED and ledger.accepted + ledger.late >= 3 and not ledger.lost
     assert "the GPU hangs" not in sites.south.log.read_text(), "a healthy GPU needs no batch for that time"
 
-    sites.run("hangs")
-    hung = sites.ended("hangs")
-    assert hung.final().cause == Stop.SETTLED and not hung.last().ledger["south"].lost, (
-        "its task has not run out of time"
-    )
-    assert [e.facts["site"] for e in events(hung.journal(), "offline")] == ["south"]
+    assert_goes_on_without_south(sites, "hangs")
 
 
 @with_gpu
 def test_a_run_goes_on_without_a_site_whose_gpu_spins(sites):
     (sites.folder / "hang").touch()
-    sites.run("spins", deadline_s=5)
-    hung = sites.ended("spins")
-    assert hung.final().cause == Stop.SETTLED and not hung.last().ledger["south"].lost, (
-        "its task has not run out of time"
-    )
-    assert [e.facts["site"] for e in events(hung.journal(), "offline")] == ["south"]
+    assert_goes_on_without_south(sites, "spins", deadline_s=5)
     assert "the GPU hangs" in sites.south.log.read_text()
 
 

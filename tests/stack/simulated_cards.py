@@ -6,8 +6,9 @@ HANG: while this file exists, a card hangs as soon as it trains. PATIENCE: secon
 
 import ctypes
 import os
+import time
 from pathlib import Path
-from threading import Event
+from threading import Event, Thread
 from typing import Any
 
 import torch
@@ -17,6 +18,7 @@ from quorate.compute import device
 from quorate.infra import activity
 from quorate.workers import celery_worker
 from quorate.workers.execution import gpu_watch, worker
+from quorate.workers.execution.heartbeat import MIN_WORK_S
 from tests.support.simulated_gpu import SimulatedGpu, simulated_gpu
 
 COMPUTE = SimulatedGpu.__torch_function__
@@ -24,11 +26,21 @@ HUNG = Event()
 
 
 def spin() -> None:
-    """Wait as CUDA does: use a core, release the GIL, and handle no signal."""
-    libc, lock = ctypes.CDLL(None), ctypes.byref(ctypes.c_int())
-    libc.pthread_spin_init(lock, 0)
-    libc.pthread_spin_lock(lock)
-    libc.pthread_spin_lock(lock)
+    """Wait as CUDA does: use the processor, release the GIL, and handle no signal. A whole core would starve others."""
+    Thread(target=compute_a_little, daemon=True).start()
+    libc, lock = ctypes.CDLL(None), ctypes.create_string_buffer(64)
+    libc.pthread_mutex_init(lock, None)
+    libc.pthread_mutex_lock(lock)
+    libc.pthread_mutex_lock(lock)
+
+
+def compute_a_little() -> None:
+    """Enough for a worker to take it for progress, if it looks only at processor time."""
+    while True:
+        until = time.thread_time() + 2 * MIN_WORK_S
+        while time.thread_time() < until:
+            pass
+        time.sleep(0.4)
 
 
 def compute_or_hang(gpu: SimulatedGpu, *call: Any, **named: Any) -> Any:
