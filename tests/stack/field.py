@@ -148,7 +148,7 @@ class Field:
             "method": {"name": "tests.stack.plugins:Obedient", "params": {"orders": str(self.orders(name).folder)}},
             "rounds": {**rounds, "versions": versions},
             "codec": {"name": "fp16"},
-            "evaluate": {"every": 0, "final": True},
+            "evaluate": {"every": 0, "final": True, "alone": False},
         } | changes  # fmt: skip
 
     @contextlib.contextmanager

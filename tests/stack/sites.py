@@ -1,4 +1,4 @@
-"""Workers of sites with painted images, as processes."""
+"""Workers of sites with painted images, as processes, and an experiment on such images."""
 
 import shlex
 import sys
@@ -18,6 +18,14 @@ CLI = [sys.executable, "-m", "quorate.cli.app"]
 def exported(path: Path) -> dict[str, str]:
     """The variables in a file for the shell."""
     return dict(shlex.split(line)[1].split("=", 1) for line in path.read_text().splitlines())
+
+
+def small_file(folder: Path, **keys: object) -> Path:
+    """Write an experiment on a few painted images. A command reads its images before it looks at its servers."""
+    data = {"params": {"root": str(paint(folder / "images", per_class=5))}, "partition": "by_domain"}
+    document = {"name": "x", "data": data, "model": "tiny", "method": "fedclip"} | keys
+    (file := folder / "x.yaml").write_text(yaml.safe_dump(document))
+    return file
 
 
 def start_site(name: str, folder: Path, env: Mapping[str, str], more_yaml: str = "") -> Child:

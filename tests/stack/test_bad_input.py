@@ -26,6 +26,7 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import SettingsError
 from quorate.schemas.report import Report
 from tests.stack.servers import GUEST, environment, settings
+from tests.stack.sites import small_file
 from tests.support import fork_server
 from tests.support.embedded import ignore, run
 from tests.support.fork_server import start
@@ -128,8 +129,7 @@ def _quorate(*arguments: str, env: dict[str, str], cwd: Path, status: int | None
 
 @pytest.fixture
 def file(tmp_path: Path) -> Path:
-    (tmp_path / "x.yaml").write_text("name: x\ndata: {name: shapes}\nmodel: tiny\nmethod: {name: fedclip}\n")
-    return tmp_path / "x.yaml"
+    return small_file(tmp_path)
 
 
 def test_a_run_for_which_nobody_works_ends_as_failed_and_says_how_many_wait(

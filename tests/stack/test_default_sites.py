@@ -10,6 +10,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from quorate.cli.key_holder import DEFAULT_FOLDER
 from quorate.infra.local.free_ports import free_port
 from quorate.orchestrator.service.spool import FOLDER, Spool
 from quorate.workers.governance.ledger import Ledger
@@ -46,6 +47,12 @@ def coordinator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Coordinato
         finally:
             for child in found.children:
                 child.stop()
+
+
+def test_a_public_coordinator_starts_no_key_holder(coordinator: Coordinator) -> None:
+    started = (coordinator.keys / "pids").read_text().split()
+    assert "service" in started and "key-holder" not in started
+    assert not (coordinator.root / "coordinator" / DEFAULT_FOLDER).exists()
 
 
 def test_no_update_leaves_without_noise(coordinator: Coordinator) -> None:
@@ -116,7 +123,7 @@ def test_a_run_names_a_full_disk_and_a_frozen_loop_and_outlasts_both(coordinator
     assert "to do at south: make room" in coordinator.type("quorate site list")
     assert "disk is full: make room" in coordinator.type("quorate join --health", "south", status=1)
     changes = "--set rounds.versions=2 --set rounds.floor=2 --set rounds.quorum=2 --set start_s=5"
-    coordinator.type(f"quorate submit joint.yaml --name full {changes}")
+    coordinator.type(f"exec quorate submit joint.yaml --name full {changes}")  # in a shell, so the spare loop runs it
     job = Spool(coordinator.root / "coordinator" / FOLDER).job("full")
     eventually(lambda: (progress := job.progress()) and progress.waiting_now().paused, "the run pauses")
     assert re.search(r"full paused .*south \(its disk is full\).*to do at south: make room", said())

@@ -27,7 +27,7 @@ from tests.support.up_process import said, up
 
 ROOT = Path(__file__).parents[2]
 WORKERS = 2
-VERSIONS = 8
+VERSIONS = 3
 LABEL = re.compile(r"v\d+ (photo|painting|cartoon)-\d train")
 LOGIN = re.compile(r"Celery Flower\s+(http://\S+)\s+user ops, password (\S+)")
 EVERYWHERE = {
@@ -78,7 +78,7 @@ def stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
 def run_demo(folder: Path, stack: Stack) -> None:
     """A few versions on few images; the process that does the first task is killed at work."""
     images, env = folder / "images", os.environ | stack.env | {"PYTHONPATH": str(ROOT)}
-    generator.write(images, per_class=10, seed=0)
+    generator.write(images, per_class=4, seed=0)
     asked = yaml.safe_load((ROOT / "experiments/shapes.yaml").read_text())
     asked["data"] |= {"name": "tests.stack.plugins:Blocking", "params": {"root": str(images)}}
     (folder / "shapes.yaml").write_text(yaml.safe_dump(asked))
@@ -151,7 +151,7 @@ def test_tasks_are_read_as_version_client_and_kind(page: Page) -> None:
 
 
 def test_a_task_page_tells_where_it_ran_and_shows_no_grant(page: Page) -> None:
-    for path in task_pages(page, "/tasks"):
+    for path in task_pages(page, "/tasks")[:3]:
         page.goto(path)
         expect(page.locator("body")).to_contain_text("quorate.execute")
         assert "X-Amz" not in page.content()

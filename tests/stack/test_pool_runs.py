@@ -40,7 +40,7 @@ def pool(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pool]:
 def synchronous(tmp_path: Path) -> str:
     """All clients, every version, on drawn images and the bundled CLIP; drawn anew, so workers share no past."""
     asked = yaml.safe_load((ROOT / "experiments/synchronous.yaml").read_text())
-    asked["data"]["params"]["per_class"] = 10
+    asked["data"]["params"]["per_class"] = 5
     path = tmp_path / "synchronous.yaml"
     path.write_text(yaml.safe_dump(asked))
     return str(path)

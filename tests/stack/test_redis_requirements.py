@@ -27,7 +27,7 @@ from quorate.infra.state_store.stream import position
 from quorate.schemas.errors import QuorateError, SettingsError
 from tests.stack.replicas import NAME, PASSWORD, Server, Watched, start_sentinel
 from tests.stack.servers import eventually, needs_haproxy
-from tests.stack.sites import CLI
+from tests.stack.sites import CLI, small_file
 from tests.support.fork_server import run
 
 NO_INFO = "user default on nopass ~* +@all -info"
@@ -96,9 +96,10 @@ def test_a_server_that_cannot_work_is_a_mistake_with_a_cure(
     assert all(fact in said for fact in facts) and "wrong" not in said, said
 
 
-@pytest.mark.parametrize("words", [["worker", "--pool"], ["run", "demo"]], ids=["worker", "run"])
+@pytest.mark.parametrize("words", [["worker", "--pool"], ["run", "x.yaml"]], ids=["worker", "run"])
 def test_a_command_refuses_a_cluster_in_one_line(servers: dict[str, Server], tmp_path: Path, words: list[str]) -> None:
     env = os.environ | dict.fromkeys(("QUORATE_BUS", "QUORATE_STATE"), servers["cluster"].url)
+    small_file(tmp_path)
     done = run([*CLI, *words], cwd=tmp_path, env=env)
     said = [line for line in done.stderr.splitlines() if not line.endswith(" ...")]  # a slow start shows its progress
     assert done.returncode == 2 and len(said) == 1 and "cluster mode" in said[0], done.stderr

@@ -24,8 +24,8 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.messages import ClientResult, Manifest, TaskFailure, to_loop
 from quorate.schemas.run_records import Event
-from tests.stack.servers import HANGS_S, eventually, without_forks
-from tests.stack.sites import CLI, ROOT, exported, start_site, wait_until_ready
+from tests.stack.servers import HANGS_S, eventually
+from tests.stack.sites import CLI, exported, small_file, start_site, wait_until_ready
 from tests.support.embedded import ignore
 from tests.support.fork_server import run
 from tests.support.messages import DESCRIBE_TASK
@@ -35,6 +35,7 @@ from tests.support.up_process import up
 
 SITES = ("archive", "clinic")
 ROUNDS = {"versions": 3, "in_flight": 2, "quorum": 2, "floor": 2, "deadline_s": 120}
+PROTECTED = {"method": {"name": "fedavg"}, "privacy": {"epsilon": 8, "unit": "client"}, "secure_aggregation": True}
 
 
 def settings_in(path: Path) -> Settings:
@@ -56,8 +57,7 @@ class Stack:
         return done.stdout
 
     def start(self, site: str, more_yaml: str = "") -> Child:
-        machine = without_forks(self.folder) if site == "clinic" else {}
-        worker = start_site(site, self.folder, exported(self.up / f"sites/{site}.env") | machine, more_yaml)
+        worker = start_site(site, self.folder, exported(self.up / f"sites/{site}.env"), more_yaml)
         self.cleanup.callback(worker.stop)
         return worker
 
@@ -73,11 +73,12 @@ def stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
         yield Stack(tmp_path_factory.mktemp("signed"), cleanup)
 
 
-def test_the_private_experiment_runs_with_noise_masks_and_signatures(stack: Stack) -> None:
+def test_the_pool_runs_with_noise_masks_and_signatures(stack: Stack) -> None:
     """The first test of this file: once sites are enrolled, the key holder refuses simulated clients."""
     stack.type("keys", "rotate")  # the running worker of the pool follows
     stack.type("keys", "retire")
-    report = json.loads(stack.type("run", str(ROOT / "experiments/private.yaml"), "--set=rounds.versions=2", "--json"))
+    rounds = {"versions": 2, "in_flight": 3, "quorum": 3, "floor": 3}
+    report = json.loads(stack.type("run", str(small_file(stack.folder, rounds=rounds, **PROTECTED)), "--json"))
     assert (report["status"], report["version"]) == ("finished", 2) and 0 < report["privacy"]["epsilon"] <= 8
     assert (stack.up / "key-holder.log").read_text().count("masks summed") == 2
     connect(stack.settings.model_copy(update={"keys": ""})).bus.send(DESCRIBE_TASK, None)
@@ -95,8 +96,7 @@ def workers(stack: Stack) -> dict[str, Child]:
 
 
 def private_plan() -> Plan:
-    protected = {"method": {"name": "fedavg"}, "privacy": {"epsilon": 8, "unit": "client"}, "secure_aggregation": True}
-    return plan(experiment(sites=SITES, rounds=ROUNDS, start_s=60, **protected))
+    return plan(experiment(sites=SITES, rounds=ROUNDS, start_s=60, **PROTECTED))
 
 
 def test_a_site_does_not_run_an_unsigned_task(stack: Stack, workers: dict[str, Child]) -> None:

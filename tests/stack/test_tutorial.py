@@ -1,9 +1,9 @@
 """docs/tutorial.md, typed as it stands, on four network namespaces with a folder each.
 
-The coordinator has a certificate of its own, with 20 days left. The test adds a shorter deadline, and fewer versions
-for the last two runs. North has no terminal, so it confirms no classes. In the first run, south and east are cut off
-for ten deadlines, and the coordinator loses its power. In the second month the coordinator is restored from its backup,
-and renews too late.
+The coordinator has a certificate of its own, with 20 days left. The test draws a fifth of the images, and adds a
+shorter deadline, and fewer versions for the later runs. North has no terminal, so it confirms no classes. In the first
+run, south and east are cut off for ten deadlines, and the coordinator loses its power. In the second month the
+coordinator is restored from its backup, and renews too late.
 
 No machine reaches the Hugging Face hub. All but south have a miniature CLIP in their cache under the name of SigLIP,
 as if they had downloaded it.
@@ -39,7 +39,7 @@ DOCS = Path(__file__).parents[2] / "docs"
 SITES = ("north", "south", "east")
 READY = {"quorate up": "Ctrl-C stops all", "quorate join": '"event": "ready"'}
 """Commands that keep running, and what they print when they are ready."""
-FORKED = re.compile(r"quorate (?!up|delete|join east)")
+FORKED = re.compile(r"quorate (?!delete|join east)")
 """These lines start as forks, which need not load torch. The others start in a shell."""
 DEADLINE_S = 12
 WITHIN_S = 400
@@ -143,6 +143,8 @@ def follow(line: str, machine: Machine, machines: dict[str, Machine]) -> None:
         case ["quorate", "up", "--public", *_]:
             certify(coordinator, days=20)
             line += " --certificate chain.pem --key key.pem"
+        case ["quorate", "data", "shapes", folder, "--per-class", count]:
+            line = drawing(folder, int(count) // 5, machines["north"])
         case ["quorate", "site", "list"] | ["quorate", "weights"]:
             for each in machines.values():
                 each.wait()
@@ -164,6 +166,12 @@ def follow(line: str, machine: Machine, machines: dict[str, Machine]) -> None:
     if line.startswith("quorate submit"):
         line += f" --set rounds.deadline_s={DEADLINE_S}" if "joint.yaml" in line else " --set rounds.versions=2"
     machine.type(line, status=2 if "privacy=null" in line else 0)
+
+
+def drawing(folder: str, per_class: int, north: Machine) -> str:
+    """The line that gives a site its images. Those of north are copied, because all would draw the same."""
+    drawn = north.folder / folder
+    return f"cp -r {drawn} ." if drawn.exists() else f"quorate data shapes {folder} --per-class {per_class}"
 
 
 def has_heard_all(coordinator: Machine) -> bool:
@@ -215,7 +223,6 @@ def disturb(coordinator: Machine, south: Machine, east: Machine) -> None:
     """Cut two sites off in the middle of the rounds. While the run waits for them, kill and restart the coordinator."""
 
     def shows(command: str, pattern: str) -> bool:
-        time.sleep(2)  # each look starts a process
         return re.search(pattern, coordinator.type(command)) is not None
 
     eventually(lambda: re.search(r"\[joint:v[1-9]\d*-south", south.log), "the rounds have begun", WITHIN_S)
@@ -323,7 +330,7 @@ def later(machines: dict[str, Machine]) -> dict[str, Machine]:
 
 def test_the_second_run_starts_from_the_first_and_is_compared_with_it(later: dict[str, Machine]) -> None:
     said = later["coordinator"].said
-    assert len(list((later["north"].folder / "images/cartoon").rglob("*.png"))) == 12 * 120
+    assert len(list((later["north"].folder / "images/cartoon").rglob("*.png"))) == 12 * 120 // 5
     assert "starting with version 20 of run joint" in said["quorate watch february"]
     assert "3 owners, 12 classes" in said["quorate watch february"]
     assert "from noisy counts" in said["quorate compare joint february"]
