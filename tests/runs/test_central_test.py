@@ -22,9 +22,11 @@ from quorate.workers.execution.site import read_site
 from tests.support.layouts import photos
 from tests.support.objectives import command
 from tests.support.scenes import draw_scenes
+from tests.support.small_runs import JOINT_ONLY
 
 OWNERS = ("owner-0", "owner-1", "owner-2")
 QUICK = {"rounds": {"versions": 2}, "evaluate": {"every": 0}}
+UNCOMPARED = QUICK | {"evaluate": JOINT_ONLY}
 
 
 @pytest.fixture(scope="module")
@@ -87,7 +89,7 @@ def test_a_test_set_that_every_owner_gets_counts_once(rows, column):
             ]
 
         owners = {name: {"train": items(own[n:36:3]), "test": items(tests[n])} for n, name in enumerate(OWNERS)}
-        return quorate.train(owners, backbone="tiny", verbose=False, **QUICK).details
+        return quorate.train(owners, backbone="tiny", verbose=False, **UNCOMPARED).details
 
     shared, divided = trained([test] * 3), trained([test[n::3] for n in range(3)])
     assert [own.images for own in shared.classes] == [own.images for own in divided.classes]
@@ -109,12 +111,12 @@ def test_train_and_init_take_a_central_test(rows, capsys):
         return [(row["path"], row["label"]) for row in some]
 
     owners = {name: items(own[n::3]) for n, name in enumerate(OWNERS)}
-    result = quorate.train(owners, test=items([*test, own[0]]), backbone="tiny", name="central", **QUICK)
+    result = quorate.train(owners, test=items([*test, own[0]]), backbone="tiny", name="central", **UNCOMPARED)
     right = np.array(result.predict([row["path"] for row in test])) == [row["label"] for row in test]
     assert (result.test.images, result.test.value) == (len(test), pytest.approx(right.mean()))
     assert str(Path("cache", "python")) not in capsys.readouterr().err
     with pytest.raises(quorate.ConfigError, match="other data"):
-        quorate.train(owners, test=items([*test, *own[:2]]), backbone="tiny", name="central", **QUICK)
+        quorate.train(owners, test=items([*test, *own[:2]]), backbone="tiny", name="central", **UNCOMPARED)
     with pytest.raises(quorate.ConfigError, match="dict"):
         quorate.train(owners, test={"test": items(test)}, backbone="tiny")
     tables = write("own.csv", own, "label", "client"), write("central.csv", test, "label")

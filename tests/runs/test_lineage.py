@@ -12,6 +12,7 @@ from quorate.orchestrator.storage.journal import read_journal
 from quorate.use.export import model_card
 from quorate.workers.governance.kept_results import KeptResults
 from tests.support.site_federation import Federation, command
+from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import paint
 
 pytestmark = pytest.mark.slow
@@ -23,7 +24,7 @@ def train(name, **more):
     data = {"params": {"root": "images", "layout": ["{owner}/{class}/*"]}}
     rounds = {"versions": 1, "in_flight": 3, "quorum": 2, "floor": 2}
     asked = {"name": name, "data": data, "model": "tiny", "method": "logistic", "rounds": rounds}
-    quorate.run(asked | {"evaluate": {"alone": False}} | more, verbose=False)
+    quorate.run(asked | {"evaluate": JOINT_ONLY} | more, verbose=False)
 
 
 @pytest.fixture(scope="module")
@@ -93,7 +94,9 @@ def test_an_adapter_file_alone_names_its_run_and_admits_the_gap(months):
 
 def test_a_site_s_card_names_the_earlier_run_and_no_other_site(months, tmp_path):
     sites = Federation(tmp_path / "sites")
-    sites.run("apr", model="tiny", method={"name": "logistic"}, start_from=str(Path.cwd() / "runs/mar"))
+    sites.run(
+        "apr", model="tiny", method={"name": "logistic"}, evaluate=JOINT_ONLY, start_from=str(Path.cwd() / "runs/mar")
+    )
     kept = kept_versions.evaluations_up_to(KeptResults(tmp_path / "sites/north/private"), "apr", 2)
     told = "\n".join(model_card.earlier_runs(kept_versions.journal(kept)))
     assert "| mar |" in told and model_card.AT_SITE in told and "south" not in told

@@ -19,29 +19,59 @@ from quorate.use.export import model_card
 from tests.support.api_experiments import TOY, asked
 from tests.support.crashes import assert_survives_crashes
 from tests.support.findings import FINDINGS, LOGISTIC, write_table
+from tests.support.prepared import prepared
 from tests.support.site_federation import Federation, command, ledger_of
+from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import experiment, paint, table
+
+__all__ = ["prepared"]
 
 ROUNDS = {"versions": 3, "in_flight": 2, "quorum": 2, "floor": 2}
 CARRIED = "carried over from the earlier model: blue is now navy"
 UNKNOWN = "start_from: blue may have been renamed or merged"
 
 
-@pytest.fixture(autouse=True)
-def images(tmp_path, monkeypatch):
+def images():
     """Two owners with amber, blue and green, and `unseen` images of each."""
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
     paint(Path("images"))
     shutil.move("images/striped", "unseen")
 
 
 def planned(**changes):
-    return asked(**{"method": "logistic", "rounds": ROUNDS, "evaluate": {"alone": False}} | changes)
+    return asked(**{"method": "logistic", "rounds": ROUNDS, "evaluate": JOINT_ONLY} | changes)
 
 
 def run(name, **changes):
     return quorate.run(planned(**changes), name=name, verbose=False)
+
+
+def first_run():
+    return run("first")
+
+
+def sibling_run():
+    return run("sibling", start_from="first")
+
+
+def run_with_navy():
+    move("blue", "navy")
+    return run("second", start_from="first")
+
+
+@pytest.fixture
+def untrained(prepared):
+    prepared.after(images)
+
+
+@pytest.fixture
+def first(prepared):
+    return prepared.after(images, first_run)
+
+
+@pytest.fixture
+def second(prepared, first):
+    """It has started from `first`, after blue became navy."""
+    return prepared.after(images, first_run, run_with_navy)
 
 
 def move(old, new, files="*", owners="images/*", prefix=""):
@@ -74,7 +104,7 @@ def forget_labels(file):
     Path(file).write_text(SplitRecord.model_validate_json(Path(file).read_text()).without_labels().model_dump_json())
 
 
-def test_a_renamed_class_goes_on_as_if_it_had_kept_its_name():
+def test_a_renamed_class_goes_on_as_if_it_had_kept_its_name(untrained):
     run("first", use_all_labels=True)
     same = run("same", start_from="first", use_all_labels=True)
     move("blue", "navy")
@@ -90,7 +120,7 @@ def test_a_renamed_class_goes_on_as_if_it_had_kept_its_name():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("method", ["fedclip", "fedavg", "ridge"])
-def test_the_earlier_model_is_scored_with_its_own_names_and_rows(method):
+def test_the_earlier_model_is_scored_with_its_own_names_and_rows(untrained, method):
     first = run("first", method=method)
     move("blue", "navy")
     move("amber", "green", prefix="amber-")
@@ -103,8 +133,7 @@ def test_the_earlier_model_is_scored_with_its_own_names_and_rows(method):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("new", "classes"), [("amber", ("amber", "green")), ("both", ("both", "green"))])
-def test_two_classes_are_merged(new, classes):
-    run("first")
+def test_two_classes_are_merged(first, new, classes):
     move("blue", new, prefix="blue-")
     move("amber", new)
     second = run("second", start_from="first")
@@ -113,8 +142,7 @@ def test_two_classes_are_merged(new, classes):
 
 
 @pytest.mark.slow
-def test_a_rename_is_noticed_among_other_changes_and_again_by_a_third_run():
-    run("first")
+def test_a_rename_is_noticed_among_other_changes_and_again_by_a_third_run(first):
     for path in Path("images").glob("*/blue/00[0-3].png"):
         path.unlink()
     move("blue", "navy", prefix="other-")
@@ -128,8 +156,7 @@ def test_a_rename_is_noticed_among_other_changes_and_again_by_a_third_run():
 
 
 @pytest.mark.slow
-def test_exchanged_names_exchange_their_rows():
-    first = run("first")
+def test_exchanged_names_exchange_their_rows(first):
     for old, new in (("blue", "spare"), ("amber", "blue"), ("spare", "amber")):
         move(old, new)
     start = run("start", start_from="first", rounds=ROUNDS | {"versions": 0})
@@ -139,8 +166,7 @@ def test_exchanged_names_exchange_their_rows():
 
 
 @pytest.mark.slow
-def test_a_split_class_stays_with_a_warning_until_the_experiment_leaves_it_out():
-    run("first")
+def test_a_split_class_stays_with_a_warning_until_the_experiment_leaves_it_out(first):
     move("blue", "navy", "00[0-4].png")
     move("blue", "sky")
     kept = run("kept", start_from="first")
@@ -156,16 +182,14 @@ def test_a_split_class_stays_with_a_warning_until_the_experiment_leaves_it_out()
 
 @pytest.mark.parametrize("new", ["navy", "green"])
 @pytest.mark.slow
-def test_a_class_that_only_one_owner_has_renamed_gets_a_warning(new):
-    run("first")
+def test_a_class_that_only_one_owner_has_renamed_gets_a_warning(first, new):
     move("blue", new, owners="images/flat", prefix="blue-")
     (warning,) = on_classes(quorate.check(planned(start_from="first")).warnings)
     assert f"images of blue are now labelled blue and {new}" in warning and "at every owner" in warning
 
 
 @pytest.mark.slow
-def test_one_corrected_image_of_a_removed_class_does_not_merge_it():
-    run("first")
+def test_one_corrected_image_of_a_removed_class_does_not_merge_it(first):
     move("blue", "green", "000.png", "images/flat", "corrected-")
     for folder in Path("images").glob("*/blue"):
         shutil.rmtree(folder)
@@ -174,8 +198,7 @@ def test_one_corrected_image_of_a_removed_class_does_not_merge_it():
 
 
 @pytest.mark.slow
-def test_a_name_that_passes_to_other_images_is_a_new_class():
-    first = run("first")
+def test_a_name_that_passes_to_other_images_is_a_new_class(first):
     move("blue", "navy")
     add("blue", (250, 250, 250))
     second = run("second", start_from="first")
@@ -185,8 +208,7 @@ def test_a_name_that_passes_to_other_images_is_a_new_class():
 
 
 @pytest.mark.slow
-def test_data_whose_classes_are_all_merged_are_refused():
-    run("first")
+def test_data_whose_classes_are_all_merged_are_refused(first):
     for name in ("amber", "blue"):
         move(name, "green", prefix=name)
     with pytest.raises(quorate.QuorateError, match="the data have 1 class"):
@@ -200,10 +222,7 @@ def compared(model, other, *options):
 
 
 @pytest.mark.slow
-def test_evaluate_translates_the_answers_of_the_earlier_model():
-    run("first")
-    move("blue", "navy")
-    run("second", start_from="first")
+def test_evaluate_translates_the_answers_of_the_earlier_model(second):
     move("navy", "sea")
     move("amber", "green", prefix="amber-")
     run("third", start_from="second")
@@ -214,8 +233,7 @@ def test_evaluate_translates_the_answers_of_the_earlier_model():
 
 
 @pytest.mark.slow
-def test_evaluate_follows_a_rename_for_images_that_have_the_old_name():
-    run("first")
+def test_evaluate_follows_a_rename_for_images_that_have_the_old_name(first):
     move("blue", "navy")
     move("amber", "gold")
     run("second", start_from="first")
@@ -228,16 +246,15 @@ def test_evaluate_follows_a_rename_for_images_that_have_the_old_name():
 
 
 @pytest.mark.slow
-def test_evaluate_refuses_a_rename_that_an_experiment_would_keep_from_its_images():
-    first, _ = run("first"), run("second")
+def test_evaluate_refuses_a_rename_that_an_experiment_would_keep_from_its_images(first):
+    run("second")
     options = ("--against", "first", "--plugin", TOY, "--rename", "blue=navy")
     refused = command("evaluate", "second", str(first.folder / "experiment.yaml"), *options)
     assert "says how its images are read" in str(refused.exception)
 
 
 @pytest.mark.slow
-def test_evaluate_compares_unrelated_models_on_what_both_know_or_as_renamed():
-    run("first")
+def test_evaluate_compares_unrelated_models_on_what_both_know_or_as_renamed(first):
     move("blue", "navy")
     run("second")
     assert "classes that both know, the difference may be chance: +0.0" in compared("second", "first")
@@ -270,8 +287,8 @@ def assert_both_right(model, other, images, **options):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("change", [merge, shift, exchange])
-def test_evaluate_follows_a_change_from_the_common_ancestor_and_for_images_of_either_time(change):
-    first, sibling = run("first"), run("sibling", start_from="first")
+def test_evaluate_follows_a_change_from_the_common_ancestor_and_for_images_of_either_time(prepared, first, change):
+    sibling = prepared.after(images, first_run, sibling_run)
     shutil.copytree("images", "old")
     change()
     changed = run("changed", start_from="first")
@@ -284,10 +301,7 @@ def test_evaluate_follows_a_change_from_the_common_ancestor_and_for_images_of_ei
 
 
 @pytest.mark.slow
-def test_evaluate_takes_names_from_between_two_runs_and_both_names_of_a_class():
-    first = run("first")
-    move("blue", "navy")
-    run("second", start_from="first")
+def test_evaluate_takes_names_from_between_two_runs_and_both_names_of_a_class(first, second):
     shutil.copytree("images", "between")
     move("navy", "sea")
     third = run("third", start_from="second")
@@ -297,8 +311,7 @@ def test_evaluate_takes_names_from_between_two_runs_and_both_names_of_a_class():
 
 
 @pytest.mark.slow
-def test_evaluate_merges_the_answers_of_an_unrelated_model_as_asked():
-    first = run("first")
+def test_evaluate_merges_the_answers_of_an_unrelated_model_as_asked(first):
     shutil.copytree("images", "old")
     merge()
     fresh = run("fresh")
@@ -310,16 +323,13 @@ def test_evaluate_merges_the_answers_of_an_unrelated_model_as_asked():
 
 
 @pytest.mark.slow
-def test_evaluate_follows_an_asked_rename_of_a_class_that_a_run_has_renamed():
-    first = run("first")
-    shutil.copytree("images", "old")
-    move("blue", "navy")
-    assert_both_right(first, run("second", start_from="first"), "old", rename={"blue": "sea"})
+def test_evaluate_follows_an_asked_rename_of_a_class_that_a_run_has_renamed(first, second):
+    paint(Path("old"), domains=("flat", "noisy"))
+    assert_both_right(first, second, "old", rename={"blue": "sea"})
 
 
 @pytest.mark.slow
-def test_evaluate_merges_no_answers_for_renames_that_shift_the_labels():
-    first = run("first")
+def test_evaluate_merges_no_answers_for_renames_that_shift_the_labels(first):
     for folder in Path().glob("images/*/green"):
         shutil.move(folder, f"green-{folder.parent.name}")
     fewer = run("fewer")
@@ -331,8 +341,7 @@ def test_evaluate_merges_no_answers_for_renames_that_shift_the_labels():
 
 
 @pytest.mark.slow
-def test_evaluate_keeps_a_new_class_apart_from_the_one_that_had_its_name():
-    first = run("first")
+def test_evaluate_keeps_a_new_class_apart_from_the_one_that_had_its_name(first):
     move("blue", "navy")
     add("blue", (250, 0, 250))
     found = quorate.evaluate(run("second", start_from="first"), "images", against=first)
@@ -340,8 +349,7 @@ def test_evaluate_keeps_a_new_class_apart_from_the_one_that_had_its_name():
 
 
 @pytest.mark.slow
-def test_evaluate_gives_no_gain_if_the_models_share_no_class():
-    first = run("first")
+def test_evaluate_gives_no_gain_if_the_models_share_no_class(first):
     for old, new in (("amber", "gold"), ("blue", "navy"), ("green", "lime")):
         move(old, new)
     second = run("second")
@@ -352,8 +360,7 @@ def test_evaluate_gives_no_gain_if_the_models_share_no_class():
 
 
 @pytest.mark.slow
-def test_listed_classes_decide_the_order_and_whether_the_old_name_stays():
-    first = run("first")
+def test_listed_classes_decide_the_order_and_whether_the_old_name_stays(first):
     move("blue", "navy")
     model = {"backbone": TOY, "classes": ["amber", "green", "navy"]}
     start = run("start", start_from="first", model=model, rounds=ROUNDS | {"versions": 0})
@@ -365,7 +372,7 @@ def test_listed_classes_decide_the_order_and_whether_the_old_name_stays():
 
 
 @pytest.mark.slow
-def test_a_class_is_renamed_in_a_table_with_groups():
+def test_a_class_is_renamed_in_a_table_with_groups(untrained):
     file = table(Path("images"), group=lambda number: f"patient-{number // 2}")
     data = {"name": "csv", "params": {"file": str(file)}, "partition": "by_domain"}
     run("first", data=data)
@@ -374,7 +381,7 @@ def test_a_class_is_renamed_in_a_table_with_groups():
 
 
 @pytest.mark.slow
-def test_a_new_name_may_have_the_same_text_as_the_old_one():
+def test_a_new_name_may_have_the_same_text_as_the_old_one(untrained):
     move("blue", "dark_blue")
     run("first")
     move("dark_blue", "dark blue")
@@ -382,13 +389,13 @@ def test_a_new_name_may_have_the_same_text_as_the_old_one():
 
 
 @pytest.mark.slow
-def test_one_of_several_labels_is_renamed_with_its_threshold():
+def test_one_of_several_labels_is_renamed_with_its_threshold(untrained):
     write_table("data/north", FINDINGS, seed=0)
     file, (*others, old) = Path("data/north/labels.csv"), FINDINGS
 
     def with_labels(name, columns, **more):
         data = {"name": "csv", "params": {"file": str(file), "label_columns": columns}}
-        changes = {"data": data, "rounds": {"versions": 3}, "evaluate": {"alone": False}}
+        changes = {"data": data, "rounds": {"versions": 3}, "evaluate": JOINT_ONLY}
         return quorate.run(LOGISTIC | changes, name=name, verbose=False, **more)
 
     first = with_labels("first", list(FINDINGS))
@@ -406,8 +413,7 @@ def test_one_of_several_labels_is_renamed_with_its_threshold():
 
 
 @pytest.mark.slow
-def test_a_record_without_labels_shows_a_renamed_folder_but_not_renamed_files():
-    run("first")
+def test_a_record_without_labels_shows_a_renamed_folder_but_not_renamed_files(first):
     forget_labels("runs/first/split.json")
     move("blue", "navy")
     assert run("second", start_from="first").classes == ("amber", "navy", "green")
@@ -416,8 +422,8 @@ def test_a_record_without_labels_shows_a_renamed_folder_but_not_renamed_files():
 
 
 @pytest.mark.slow
-def test_a_model_without_its_record_gets_a_warning():
-    shutil.copy(run("first").adapter_file, "copy.safetensors")
+def test_a_model_without_its_record_gets_a_warning(first):
+    shutil.copy(first.adapter_file, "copy.safetensors")
     for folder in ("runs", "cache"):
         shutil.rmtree(folder)
     move("blue", "navy")
@@ -426,8 +432,7 @@ def test_a_model_without_its_record_gets_a_warning():
 
 
 @pytest.mark.slow
-def test_a_new_class_has_its_own_figure_and_does_not_make_the_model_better():
-    first = run("first")
+def test_a_new_class_has_its_own_figure_and_does_not_make_the_model_better(first):
     add("white", (250, 250, 250), count=50)
     second = run("second", start_from="first")
     change = second.details.change
@@ -437,20 +442,20 @@ def test_a_new_class_has_its_own_figure_and_does_not_make_the_model_better():
 
 
 @pytest.mark.slow
-def test_a_run_with_a_renamed_class_resumes_to_the_same_result(tmp_path, sweep):
-    run("first")
+def test_a_run_with_a_renamed_class_resumes_to_the_same_result(first, tmp_path, sweep):
     move("blue", "navy")
     Path("next.yaml").write_text(json.dumps(planned(start_from="first")))
     assert_survives_crashes(read_experiment(Path("next.yaml")), tmp_path, sweep, 8, lambda done, _: done.report.change)
 
 
-def at_sites(root, between, **keys_of_north):
+def at_sites(prepared, between, **keys_of_north):
     """The report of the second of two runs on sites. The first keeps the models of its folds for the comparison."""
-    sites, method = Federation(root, **keys_of_north), {"name": "logistic"}
-    first = sites.run("first", method=method, rounds={"keep_sums": True})
+    prepared.after()
+    sites, method = Federation(prepared.folder, **keys_of_north), {"name": "logistic"}
+    first = sites.run("first", method=method, rounds={"keep_sums": True}, evaluate=JOINT_ONLY)
     folder = run_folder.save(first, experiment(sites=("north", "south"), method=method))
     between()
-    return sites.run("second", method=method, start_from=str(folder)).report
+    return sites.run("second", method=method, start_from=str(folder), evaluate=JOINT_ONLY).report
 
 
 def rename_at_sites():
@@ -459,26 +464,26 @@ def rename_at_sites():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("has_labels", [True, False])
-def test_sites_tell_the_new_name(tmp_path, has_labels):
+def test_sites_tell_the_new_name(prepared, has_labels):
     def between():
         rename_at_sites()
         for file in () if has_labels else Path().glob("*/private/.splits/first.json"):
             forget_labels(file)
 
-    report = at_sites(tmp_path, between)
+    report = at_sites(prepared, between)
     assert report.change.renamed == {"blue": "navy"} and len(report.change.owners) == 2
-    sent = [line.content for line in ledger_of(tmp_path / "north") if line.what == "description"]
+    sent = [line.content for line in ledger_of(prepared.folder / "north") if line.what == "description"]
     assert sent[-1]["split_changes"]["relabelled"] == {"blue": ["navy"]}
 
 
 @pytest.mark.slow
-def test_a_site_that_keeps_the_old_name_keeps_the_class(tmp_path):
-    report = at_sites(tmp_path, lambda: move("blue", "navy", owners="north/images/*"))
+def test_a_site_that_keeps_the_old_name_keeps_the_class(prepared):
+    report = at_sites(prepared, lambda: move("blue", "navy", owners="north/images/*"))
     assert not report.change.renamed and "at every owner" in on_classes(report.warnings)[0]
 
 
 @pytest.mark.slow
-def test_a_policy_withholds_the_names_and_a_comparison_without_the_new_class(tmp_path):
-    report = at_sites(tmp_path, rename_at_sites, shared={"policy": {"per_class": False}})
+def test_a_policy_withholds_the_names_and_a_comparison_without_the_new_class(prepared):
+    report = at_sites(prepared, rename_at_sites, shared={"policy": {"per_class": False}})
     assert any(text.startswith(UNKNOWN) for text in report.warnings) and "both know" in report.change.not_asked
-    assert "relabelled" not in str(ledger_of(tmp_path / "north"))
+    assert "relabelled" not in str(ledger_of(prepared.folder / "north"))
