@@ -1,5 +1,6 @@
 """What a run holds for each image besides its feature."""
 
+import os
 import platform
 import subprocess
 import sys
@@ -129,7 +130,8 @@ def test_an_own_model_is_fitted_with_two_copies_of_the_features():
 @needs_glibc
 @pytest.mark.parametrize(("images", "blocks"), [(100, 1), (10_000, 0)])
 def test_only_the_copies_of_a_large_owner_go_back_to_the_system(images, blocks):
-    assert int(subprocess.check_output([sys.executable, "-c", FREE_A_BLOCK, str(images)])) == blocks
+    env = {name: value for name, value in os.environ.items() if name != "GLIBC_TUNABLES"}
+    assert int(subprocess.check_output([sys.executable, "-c", FREE_A_BLOCK, str(images)], env=env)) == blocks
 
 
 @pytest.mark.parametrize(("method", "sizes"), [("logistic", {15, 30}), ("fedclip", {0, 30})])
