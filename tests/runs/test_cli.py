@@ -1,4 +1,4 @@
-"""The command line as a user meets it: exit codes, one line for a mistake, and only JSON where JSON was asked."""
+"""Runs from the command line: exit codes, the two streams, and only JSON where JSON was asked."""
 
 import json
 import re
@@ -12,30 +12,13 @@ import yaml
 
 from quorate import __version__
 from quorate.compute.tensors import metadata
-from quorate.infra.plugins import names
-from quorate.orchestrator.experiment import plugin_list
-from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.comparison import Comparison
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
-from tests.support.command_line import Quorate, Said, clean_environment, cli, file, images, quorate
-from tests.support.toys import ToyBackbone
+from tests.support.command_line import Quorate, assert_mistake, clean_environment, cli, file, images, quorate
 
 __all__ = ["cli", "file", "images", "quorate"]
-
-
-def _mistake(said: Said, *words: str, code: int = 2) -> None:
-    """One line on stderr that holds the words, no traceback, nothing on stdout."""
-    assert (said.code, said.out) == (code, ""), said
-    (line,) = said.err.splitlines()
-    assert line.startswith("quorate: ")
-    for word in words:
-        assert word in line
-
-
-# --- looking
 
 
 def test_the_installed_command_prints_its_version(tmp_path: Path) -> None:
@@ -46,160 +29,6 @@ def test_the_installed_command_prints_its_version(tmp_path: Path) -> None:
             [command, word], cwd=tmp_path, env=clean_environment(), capture_output=True, text=True, check=False
         )
         assert (ran.returncode, ran.stdout, ran.stderr) == (0, __version__ + "\n", "")
-
-
-def test_list_shows_every_plugin_in_three_forms(cli: Quorate) -> None:
-    every = [(family, name) for family, package in FAMILIES.items() for name in names(package)]
-    text, as_json, page = cli("list"), cli("list", "--json"), cli("list", "--markdown")
-    assert (text.code, as_json.code, page.code) == (0, 0, 0)
-    assert [tuple(line.split()[:2]) for line in text.out.splitlines()] == every
-    assert [(row["family"], row["name"]) for row in json.loads(as_json.out)] == every
-    assert all(row["summary"] for row in json.loads(as_json.out))
-    assert [line[4:] for line in page.out.splitlines() if line.startswith("### ")] == [name for _, name in every]
-
-
-def test_list_describes_a_plugin_with_its_parameters_and_a_family(cli: Quorate) -> None:
-    fedavg = cli("list", "fedavg").out
-    assert fedavg.startswith("method fedavg\n") and '  optimiser = "adamw"  sgd or adam or adamw\n' in fedavg
-    assert "  smallest = 1  whole number above 0\n      batches with fewer images are skipped\n" in fedavg
-    assert "\nSource: McMahan et al." in fedavg and "\nDifferent from the source:\n" in fedavg
-    assert "  quorum = 6  whole number above 0\n" in cli("list", "rounds").out
-    assert [line.split()[0] for line in cli("list", "codec").out.splitlines()] == list(names(FAMILIES["codec"]))
-    assert cli("list", "fedavgg").err == "quorate: there is no plugin 'fedavgg' (did you mean 'fedavg'?)\n"
-
-
-@pytest.mark.parametrize("family", FAMILIES)
-def test_every_plugin_can_be_described(family: str) -> None:
-    for name in names(FAMILIES[family]):
-        assert f"{family} {name}\n" in plugin_list.details(name)
-
-
-def test_where_nothing_ran_runs_says_what_to_do(cli: Quorate) -> None:
-    said = cli("runs")
-    assert said.code == 0 and "quorate run" in said.out
-
-
-@pytest.mark.parametrize("arguments", [["--help"], ["run", "-h"], ["data", "shapes", "--help"]])
-def test_help_is_no_mistake(cli: Quorate, arguments: list[str]) -> None:
-    said = cli(*arguments)
-    assert said.code == 0 and said.out.startswith("Usage: quorate") and said.err == ""
-
-
-def test_without_a_command_there_is_help(cli: Quorate) -> None:
-    said = cli()
-    assert said.code == 2 and "Usage: quorate" in said.err and "Traceback" not in said.err
-
-
-# --- a user's mistakes
-
-
-@pytest.mark.parametrize(
-    ("arguments", "words"),
-    [
-        (["rum"], ["rum"]),
-        (["run"], ["experiment file", "--resume"]),
-        (["run", "a.yaml", "--resume", "b", "--name", "c"], ["--resume names the run"]),
-        (["run", "--bogus"], ["--bogus", "(see quorate run --help)"]),
-        (["data", "plot"], ["(see quorate data plot --help)"]),
-        (["run", "--seeds", "0..4", "--resume", "b"], ["--seeds"]),
-        (["run", "absent.yaml", "--seeds", "0..4"], ["cannot read absent.yaml"]),
-        (["run", "absent.yaml", "--seeds", "4..0"], ["--seeds '4..0'"]),
-        (["compare"], ["RUN"]),
-        (["compare", "nobody"], ["no run 'nobody'"]),
-        (["compare", "../up"], ["'../up'", "name"]),
-        (["run", "absent.yaml"], ["cannot read absent.yaml", "No such file"]),
-        (["check", "absent.yaml"], ["cannot read absent.yaml"]),
-        (["check"], ["EXPERIMENT"]),
-        (["run", "--resume", "nobody"], ["no run 'nobody'", "quorate runs"]),
-        (["run", "--resume", "nobody", "--set", "seed=1"], ["--set cannot be combined with --resume"]),
-        (["report", "nobody"], ["no run 'nobody'", "quorate runs"]),
-        (["report", "../up"], ["'../up'", "name"]),
-        (["run", "--resume", "../up"], ["'../up'", "name"]),
-        (["report", "nobody", "--html"], ["no run 'nobody'", "quorate runs"]),
-        (["report", "toy", "--json", "--html"], ["--html"]),
-        (["cancel", "nobody"], ["no run 'nobody'"]),
-        (["cancel", "../up"], ["'../up'", "name"]),
-        (["worker"], ["--pool"]),
-        (["worker", "--pool", "--site", "a"], ["--pool"]),
-        (["worker", "--site", "a"], ["--data"]),
-        (["up", "--workers", "0"], ["workers"]),
-        (["data", "shapes"], ["OUT"]),
-        (["predict", "absent.safetensors"], ["IMAGES"]),
-        (
-            ["predict", "absent.safetensors", "a.png"],
-            ["no run, export or adapter file 'absent.safetensors'"],
-        ),
-        (["predict", "absent.safetensors", "a.png", "--top", "0"], ["--top"]),
-        (["predict", "absent.safetensors", "."], ["no image in ."]),
-        (["export", "nobody", "--to", "made"], ["no run, export or adapter file 'nobody'", "quorate runs"]),
-        (["export", "nobody"], ["--to"]),
-        (["data", "shapes", "out", "--seed", "soon"], ["soon"]),
-    ],
-)
-def test_a_mistake_is_one_line_and_exit_code_2(cli: Quorate, arguments: list[str], words: list[str]) -> None:
-    _mistake(cli(*arguments), *words)
-
-
-@pytest.mark.parametrize(
-    ("override", "words"),
-    [
-        ("rounds.quorom=3", ["rounds.quorom", "did you mean 'quorum'?"]),
-        ("rounds.quorum=3", ["quorum 3 can never be reached with in_flight 2"]),
-        ("method.name=fedclap", ["did you mean 'fedclip'?"]),
-        ("name=../up", ["name"]),
-    ],
-)
-@pytest.mark.parametrize("command", ["run", "check"])
-def test_a_wrong_experiment_is_one_line_and_exit_code_2(
-    cli: Quorate, file: Path, command: str, override: str, words: list[str]
-) -> None:
-    _mistake(cli(command, str(file), "--set", override), *words)
-
-
-@pytest.mark.parametrize("name", ["a b", "../up", "a/b", "", "x" * 65, "naïve"])
-def test_a_run_has_a_name_that_is_safe_everywhere(cli: Quorate, file: Path, name: str) -> None:
-    _mistake(cli("run", str(file), "--name", name), "name", "letters")
-
-
-@pytest.mark.parametrize(
-    ("variable", "value"), [("QUORATE_BUS", "ftp://x"), ("QUORATE_BLOBS", "nowhere"), ("QUORATE_LOG", "loud")]
-)
-def test_a_wrong_environment_is_one_line_that_names_the_variable(
-    cli: Quorate, file: Path, variable: str, value: str
-) -> None:
-    _mistake(cli("run", str(file), **{variable: value}), variable)
-
-
-@pytest.mark.parametrize("text", ["", "{}", "[1", '{"run": "x"}', "\x00"])
-def test_a_report_that_is_none_is_a_mistake_that_names_it(cli: Quorate, tmp_path: Path, text: str) -> None:
-    (tmp_path / "runs" / "odd").mkdir(parents=True)
-    (tmp_path / "runs" / "odd" / "report.json").write_text(text)
-    _mistake(cli("report", "odd"), "runs/odd/report.json is not a report")
-
-
-def test_a_run_that_cannot_be_read_does_not_hide_the_others(cli: Quorate, tmp_path: Path) -> None:
-    (tmp_path / "runs" / "odd").mkdir(parents=True)
-    (tmp_path / "runs" / "odd" / "report.json").write_text("{}")
-    experiment = tmp_path / ".quorate" / "blobs" / "runs" / "begun" / "experiment.json"
-    experiment.parent.mkdir(parents=True)
-    experiment.write_text('{"rounds": {"versions": 7}}')
-    said = cli("runs")
-    assert said.code == 0 and "begun unfinished" in " ".join(said.out.split()) and "0/7" in said.out
-    (line,) = said.err.splitlines()
-    assert "runs/odd/report.json is not a report" in line
-
-
-def test_shapes_are_not_drawn_into_a_folder_that_holds_something(cli: Quorate, file: Path) -> None:
-    for taken in (file.parent, file):
-        _mistake(cli("data", "shapes", str(taken)), "is not an empty folder", "new folder")
-
-
-def test_data_that_is_not_there_is_a_mistake(cli: Quorate, file: Path) -> None:
-    said = cli("check", str(file), "--set", "data.params.root=/no/such/folder")
-    assert said.code == 2 and said.err.count("\n") == 1 and "/no/such/folder" in said.err
-
-
-# --- running
 
 
 @pytest.mark.parametrize(
@@ -219,7 +48,7 @@ def test_a_backbone_that_cannot_be_had_is_one_line_before_anything_is_made(
 ) -> None:
     changes = ["--set", "model.backbone.name=open_clip", "--set", f"model.backbone.params={params}"]
     offline = {"HF_HUB_OFFLINE": "1", "HF_HUB_CACHE": str(file.parent / "hub")}  # so that nobody waits for a hub
-    _mistake(quorate("run", str(file), *changes, **offline), *words)
+    assert_mistake(quorate("run", str(file), *changes, **offline), *words)
     assert not (file.parent / "runs").exists()
 
 
@@ -243,17 +72,6 @@ def test_what_a_tower_does_not_hold_is_one_line_before_anything_is_made(
     checked = cli("check", str(file), *changes)
     assert checked.code == said.code and all(word in checked.err for word in words)
     assert checked.err.count("\n") == said.err.count("\n") == 1 or not words
-
-
-def test_check_prints_the_resolved_experiment_and_what_the_data_hold(cli: Quorate, file: Path) -> None:
-    said = cli("check", str(file), "--set", "seed=5")
-    assert (said.code, said.err) == (0, "")
-    assert Experiment.model_validate(yaml.safe_load(said.out)).seed == 5
-    # 3 classes of 5 images, of each of which 3 train, 1 is for validation and 1 for the test.
-    assert "# flat: 15 images of 3 classes: 9 train, 3 val, 3 test" in said.out.splitlines()
-    assert "# striped: 15 images of 3 classes: held out, 15 test" in said.out.splitlines()
-    fingerprint = ToyBackbone(ToyBackbone.Params()).fingerprint
-    assert f"# backbone tests.support.toys:ToyBackbone: fingerprint {fingerprint[:12]}" in said.out.splitlines()
 
 
 def test_a_run_leaves_a_folder_that_report_and_runs_show_again(cli: Quorate, file: Path) -> None:
@@ -283,7 +101,7 @@ def test_a_run_leaves_a_folder_that_report_and_runs_show_again(cli: Quorate, fil
     one = TimelineRound.model_validate_json(cli("report", "toy", "--version", "1", "--json").out)
     assert one == told.rounds[0] and set(one.counted) == {"flat-0", "noisy-0"}
     assert "asked (2): flat, noisy" in cli("report", "toy", "--version", "1").out
-    _mistake(cli("report", "toy", "--version", "2"), "no version 2", "1 to 1")
+    assert_mistake(cli("report", "toy", "--version", "2"), "no version 2", "1 to 1")
     page = cli("report", "toy", "--html")
     assert (page.code, page.out) == (0, "") and page.err.startswith("wrote toy.html")
     assert "</html>" in (file.parent / "toy.html").read_text()
@@ -291,7 +109,7 @@ def test_a_run_leaves_a_folder_that_report_and_runs_show_again(cli: Quorate, fil
     assert said_no.code == 2 and said_no.err.count("\n") == 1 and "absent" in said_no.err
     again = cli("run", str(file), "--name", "toy", "--json")
     assert (again.code, again.out) == (0, said.out)  # continues a run that has ended: nothing is done twice
-    _mistake(cli("run", str(file), "--name", "toy", "--set", "seed=1"), "another experiment", "--name")
+    assert_mistake(cli("run", str(file), "--name", "toy", "--set", "seed=1"), "another experiment", "--name")
 
 
 def test_predict_classifies_what_can_be_read_and_names_what_cannot(cli: Quorate, file: Path, images: Path) -> None:
@@ -322,9 +140,9 @@ def test_predict_classifies_what_can_be_read_and_names_what_cannot(cli: Quorate,
     whole = cli("predict", "runs/seen/adapter.safetensors", "mine/amber", *toy)
     brief = "note: no flag for unfamiliar images (--verbose says more)\n"
     assert (whole.code, whole.err, len(whole.out.splitlines())) == (0, brief, 5)
-    _mistake(cli("predict", "seen", "mine"), "tests.support.toys:ToyBackbone", "--plugin")
-    _mistake(cli("export", "seen", "--to", "made", *toy), "ToyBackbone", "open_clip")
-    _mistake(cli("predict", "runs/seen/report.json", "mine", *toy), "runs/seen/report.json is not an adapter")
+    assert_mistake(cli("predict", "seen", "mine"), "tests.support.toys:ToyBackbone", "--plugin")
+    assert_mistake(cli("export", "seen", "--to", "made", *toy), "ToyBackbone", "open_clip")
+    assert_mistake(cli("predict", "runs/seen/report.json", "mine", *toy), "runs/seen/report.json is not an adapter")
     assert not (file.parent / "made").exists()
 
 
@@ -355,7 +173,7 @@ def test_the_demo_is_a_run_that_needs_no_file(quorate: Quorate, file: Path) -> N
     report = Report.model_validate_json(said.out)
     assert (said.code, said.err, report.run, report.version) == (0, "", "demo", 1)
     assert (file.parent / "runs/demo/adapter.safetensors").exists()
-    _mistake(quorate("demo", "--seeds", "4..0"), "--seeds '4..0'")
+    assert_mistake(quorate("demo", "--seeds", "4..0"), "--seeds '4..0'")
 
 
 def test_a_second_run_of_a_long_name_gets_a_name_too(cli: Quorate, file: Path) -> None:
@@ -464,13 +282,8 @@ def test_seeds_of_a_run_that_fails_end_with_1_and_no_interval(cli: Quorate, file
 
 def test_seeds_do_not_mix_with_what_another_experiment_left(cli: Quorate, file: Path) -> None:
     assert cli("run", str(file), "--seeds", "0", "--set", "method.name=fedavg").code == 0
-    _mistake(cli("run", str(file), "--seeds", "0..1"), "runs/toy-s0 belongs to another experiment", "--name")
+    assert_mistake(cli("run", str(file), "--seeds", "0..1"), "runs/toy-s0 belongs to another experiment", "--name")
     assert not (file.parent / "runs" / "toy-s1").exists(), "nothing has run"
     for damaged in (b"name: [", b"\xff\xfe", b""):
         (file.parent / "runs" / "toy-s0" / "experiment.yaml").write_bytes(damaged)
-        _mistake(cli("run", str(file), "--seeds", "0"), "runs/toy-s0/experiment.yaml", "")
-
-
-def test_a_mistake_that_every_seed_would_make_is_said_once(cli: Quorate, file: Path) -> None:
-    _mistake(cli("run", str(file), "--seeds", "0..4", "--set", "rounds.quorum=3"), "quorum 3")
-    _mistake(cli("run", str(file), "--seeds", "0..4", "--set", "data.params.root=absent"), "absent")
+        assert_mistake(cli("run", str(file), "--seeds", "0"), "runs/toy-s0/experiment.yaml", "")

@@ -18,7 +18,7 @@ from quorate.cli import app
 from tests.support.fork_server import clean_environment, run
 from tests.support.toys import paint
 
-__all__ = ["Quorate", "Said", "clean_environment", "cli", "file", "images", "quorate"]
+__all__ = ["Quorate", "Said", "assert_mistake", "clean_environment", "cli", "file", "images", "one_line", "quorate"]
 
 
 @dataclass(frozen=True)
@@ -31,6 +31,24 @@ class Said:
 
 
 Quorate = Callable[..., Said]
+
+
+def one_line(said: Said, *codes: int) -> str:
+    """The one printable line of an error with one of these exit codes, by default 2."""
+    assert said.code in (codes or (2,)), said
+    assert said.out == "" and "Traceback" not in said.err, said
+    (line,) = said.err.splitlines()
+    assert line.startswith("quorate: ") and line.isprintable() and len(line) < 2100, said
+    return line
+
+
+def assert_mistake(said: Said, *words: str, code: int = 2) -> None:
+    """One line on stderr that holds the words, no traceback, nothing on stdout."""
+    assert (said.code, said.out) == (code, ""), said
+    (line,) = said.err.splitlines()
+    assert line.startswith("quorate: ")
+    for word in words:
+        assert word in line
 
 
 @pytest.fixture
