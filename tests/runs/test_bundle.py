@@ -1,8 +1,7 @@
-"""What `quorate export` leaves runs without Quorate and says what `quorate predict` says; the card tells no more."""
+"""What `quorate export` leaves runs without Quorate, and says what `quorate predict` says."""
 
 import ast
 import json
-import os
 import re
 import shutil
 import subprocess
@@ -18,9 +17,7 @@ from PIL import Image
 
 from quorate.cli.app import quorate
 from quorate.data.splitting.owners import read_owners
-from quorate.learning.adapters.lora import Lora
 from quorate.learning.inference.adapter_file import read_adapter
-from quorate.learning.methods.logistic import Logistic
 from quorate.models import _export
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.storage import run_folder
@@ -29,9 +26,9 @@ from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.use.export import bundle, model_card
 from tests.support import embedded, exporting
-from tests.support.card_data import DESCRIBED, event, told
 from tests.support.dicom_files import dicom
 from tests.support.odd_images import picture, png, saved, tiff
+from tests.support.stranger import run_script
 from tests.support.toys import experiment, paint
 
 ROOT = Path(__file__).parents[2]
@@ -41,25 +38,6 @@ MINI = {
     "vision_cfg": {"image_size": 32, "layers": 1, "width": 32, "head_width": 16, "patch_size": 16},
     "text_cfg": {"context_length": 16, "vocab_size": 49408, "width": 16, "heads": 2, "layers": 1},
 }
-STRANGER = """
-import gc, json, os, runpy, sys
-gc.disable()
-class Nowhere:
-    def find_spec(self, name, path=None, target=None):
-        if name.partition(".")[0] in ("quorate", "transformers"):
-            raise ModuleNotFoundError(name)
-sys.meta_path.insert(0, Nowhere())
-script, *sys.argv[1:] = sys.argv[1:]
-made = runpy.run_path(script)
-torch, clip, adapter = made["torch"], made["clip"], made["adapter"]
-with torch.no_grad():
-    batch = torch.stack([made["preprocess"](made["decode"](path.read_bytes())) for path in made["images"]])
-    encodes = "raw features ->" in open(script).read()  # a model inside the image tower takes the images
-    rows = adapter(made["encode"](clip, batch, made["config"]["inner_block_numbers"]) if encodes else batch).tolist()
-print(json.dumps([dict(zip(made["classes"], row)) for row in rows]), flush=True)
-os._exit(0)  # taking the libraries apart takes seconds
-"""
-"""Runs load.py where nothing of Quorate can be imported; the last line is the probabilities of all images together."""
 
 
 @pytest.fixture(scope="module")
@@ -133,11 +111,9 @@ def odd_files(folder: Path) -> list[Path]:
 
 def stranger(script: Path, images: list[Path], cwd: Path) -> tuple[list[str], list[dict[str, float]]]:
     """What load.py prints, and its probabilities by class, in a process that knows torch and open_clip only."""
-    command = [sys.executable, "-I", "-c", STRANGER, str(script), *map(str, images)]
-    done = subprocess.run(command, cwd=cwd, capture_output=True, text=True, timeout=240, check=False)
-    assert done.returncode == 0, done.stderr
-    *lines, last = done.stdout.splitlines()
-    return lines, json.loads(last)
+    done = run_script(script, *images, cwd=cwd, in_one_batch=True)
+    assert done.code == 0, done.err
+    return done.out.splitlines(), done.probabilities
 
 
 def predict(adapter: Path, images: Sequence[Path], *options: str) -> None:
@@ -206,6 +182,7 @@ def test_it_holds_no_path_of_an_adapters_own_backbone(
     asked = experiment(
         folder / "images", method={"name": method, "params": params}, model={"backbone": {"name": "tiny"}},
         rounds=ROUNDS, public={"name": "shapes", "params": {"per_class": 3}},
+        evaluate={"every": 0, "alone": False},
     )  # fmt: skip
     run = run_folder.save(embedded.run(asked, tmp_path), asked, tmp_path / "runs")
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{tmp_path / 'blobs'}")
@@ -248,12 +225,8 @@ def test_the_script_names_what_it_cannot_read_and_prints_any_class_on_any_consol
     mine.mkdir()
     for name, data in {"a.png": saved(Image.new("RGB", (9, 9), "blue")), "b.png": b"cut", "c.txt": b"notes"}.items():
         (mine / name).write_bytes(data)
-    environment = os.environ | {"PYTHONIOENCODING": "cp1252:strict", "PYTHONUTF8": "0", "LC_ALL": "C"}
-    command = [sys.executable, str(made / "load.py"), "mine"]
-    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, timeout=240, check=False)
-    assert done.returncode == 1 and done.stdout.decode("cp1252").count("\n") == 1
-    assert r"Kröte \u86d9 " in done.stdout.decode("cp1252")
-    said = done.stderr.decode("cp1252")
+    code, printed, said, _ = run_script(made / "load.py", "mine", cwd=tmp_path)
+    assert code == 1 and printed.count("\n") == 1 and r"Kröte \u86d9 " in printed
     assert "cannot read mine/b.png: not an image" in said and "skipped, not an image: mine/c.txt" in said
 
 
@@ -262,10 +235,9 @@ def test_the_script_alone_says_how_it_is_used(gate: Path) -> None:
     assert done.returncode == 1 and "python load.py IMAGE_OR_FOLDER" in done.stderr
 
 
-def test_a_folder_that_is_there_is_not_touched(folder: Path, tmp_path: Path) -> None:
-    run = ran(folder, "again", {"name": "zero_shot"}, {"name": "tiny"})
+def test_a_folder_that_is_there_is_not_touched(alone: Path, tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="exists already"):
-        exporting.export(str(run), tmp_path)
+        exporting.export(str(alone), tmp_path)
     assert list(tmp_path.iterdir()) == []
 
 
@@ -347,13 +319,6 @@ def test_a_clients_own_model_is_exported_and_as_accurate_as_the_report_says(
         assert other == pytest.approx({t["class"]: t["probability"] for t in one["top"]}, abs=2e-3)
     page = (tmp_path / "made" / "README.md").read_text()
     assert "clients/OWNER/" in page and model_card.PERSONAL_INCLUDED in page
-
-
-def test_two_clients_models_differ_and_everybody_elses_is_version_0(
-    alone: Path, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("QUORATE_BLOBS", f"file:{folder / 'alone' / 'blobs'}")
-    exporting.export(str(alone), tmp_path / "made", group="all")
     clients = [tmp_path / "made" / "clients" / name / "adapter.safetensors" for name in ("flat-0", "noisy-0")]
     first, second = (read_adapter(path) for path in clients)
     assert set(first.tensors) == {"private.weight", "private.bias"} and first.facts.client == "flat-0"
@@ -376,80 +341,11 @@ def test_the_model_of_one_client_is_exported_alone(
 def test_where_the_clients_own_models_do_not_lie_it_is_said(
     alone: Path, folder: Path, tmp_path: Path, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    asked = experiment(folder / "images", method={"name": "local_only"}, rounds=ROUNDS, seed=1)
+    asked = experiment(
+        folder / "images", method={"name": "local_only"}, rounds=ROUNDS, seed=1, evaluate={"alone": False}
+    )
     embedded.run(asked, tmp_path, name=name)  # under the same name too it is another run
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{tmp_path / 'blobs'}")
     exporting.export(str(alone), tmp_path / "made", group="all")
     assert model_card.PERSONAL_MISSING in (tmp_path / "made" / "README.md").read_text()
     assert not (tmp_path / "made" / "clients").exists()
-
-
-# --- the card
-
-
-EVALUATED = (
-    event("evaluated", "a", 0, accuracy=0.25, zero_shot=0.25, examples=4.0),
-    event("evaluated", "b", 0, accuracy=0.5, zero_shot=0.5, examples=4.0),
-    event("evaluated", "a", 1, accuracy=0.75, examples=4.0),
-    event("evaluated", "b", 1, accuracy=0.25, examples=4.0),
-    event("evaluated", "s", 1, accuracy=0.0, examples=10.0),
-)
-
-
-def rows(page: str) -> list[list[str]]:
-    return [[cell.strip() for cell in line.strip("|").split("|")] for line in page.splitlines() if line.startswith("|")]
-
-
-def test_the_card_pools_the_images_of_the_owners_and_gives_each_figure_its_interval() -> None:
-    page = model_card.write(told(DESCRIBED, *EVALUATED))
-    # 3 + 1 of 8 right, before 1 + 2 of 8. Wilson's interval of 4 of 8 is 0.5 -+ 0.2847; of 0 of 10, 0 to 0.2775.
-    assert "50.0 % on 8 test images (95 % interval 21 to 79), against 37.5 %" in page
-    assert ["a", "6", "2", "4", "25.0", "75.0 (30-95)"] in rows(page)
-    assert ["s (held out)", "–", "–", "10", "–", "0.0 (0-28)"] in rows(page)
-
-
-def test_the_card_of_one_group_says_that_owners_were_judged_by_their_own() -> None:
-    words = "each owner used its own variant, which may be another one."
-    assert words in model_card.write(told(DESCRIBED, *EVALUATED, group="cohort-1"))
-    assert "its own variant" not in model_card.write(told(DESCRIBED, *EVALUATED))
-
-
-def test_the_words_of_a_plugin_are_markdown_as_they_stand() -> None:
-    page = model_card.write(told(DESCRIBED, method={"name": "fedavg", "params": {"adapter": "lora"}}))
-    assert f"Source: {Lora.paper}. Quorate differs" in page
-    assert "`" in Logistic.sends and Logistic.sends in model_card.write(told(DESCRIBED, method={"name": "logistic"}))
-
-
-def test_the_card_of_a_version_that_nobody_evaluated_says_so() -> None:
-    page = model_card.write(told(DESCRIBED, *EVALUATED[:2]))
-    assert "no owner has reported its accuracy" in page and "95 %" not in page
-
-
-@pytest.mark.parametrize("examples", [{}, {"examples": 0.0}, {"examples": -4.0}, {"examples": 1e300}])
-def test_a_figure_of_impossibly_many_images_is_left_out(examples: dict[str, float]) -> None:
-    odd = event("evaluated", "b", 1, accuracy=0.5, **examples)
-    page = model_card.write(told(DESCRIBED, EVALUATED[0], EVALUATED[2], odd))
-    assert "75.0 % on 4 test images (95 % interval 30 to 96)" in page  # a's 3 of 4 alone
-    assert ["b", "6", "2", "4", "–", "50.0"] in rows(page)
-
-
-def test_the_card_says_whose_the_images_were() -> None:
-    sites, pool = ({"sites": s, "transforms": [{"name": "clip"}]} for s in (["a", "b"], None))
-    assert "never left the site" in model_card.write(told(event("started", experiment=sites), DESCRIBED))
-    page = model_card.write(told(event("started", experiment=pool), DESCRIBED))
-    assert "simulation" in page and "never left the site" not in page and "transforms applied to them: clip" in page
-
-
-def test_names_from_elsewhere_make_no_markdown() -> None:
-    page = model_card.write(told(DESCRIBED, classes=["<b>cat", "[dog](http://x) | `"]))
-    assert r"\<b\>cat, \[dog\](http://x) \| \`" in page
-
-
-def test_a_prompt_is_one_line_of_text_whatever_is_in_it() -> None:
-    page = model_card.write(told(DESCRIBED, prompts=["a photo of `{}`\n# Heading\n", "a {}"]))
-    assert "\nPrompts: `` a photo of `{}` # Heading ``, `a {}`.\n" in page
-
-
-def test_the_card_names_the_versions_with_which_the_program_was_made() -> None:
-    torch_version = torch.__version__.partition("+")[0]
-    assert f"\npip install torch=={torch_version} open_clip_torch==" in model_card.write(told(DESCRIBED))
