@@ -1,5 +1,6 @@
 """Results hold only what predicts, and a real federation deletes its sums at its end."""
 
+import contextlib
 import json
 import shutil
 from pathlib import Path
@@ -73,13 +74,20 @@ def _tested(name: str) -> int:
     return sum(split["test"] + split.get("cross_validated", 0) for split in described["clients"].values())
 
 
+@pytest.fixture(scope="module")
+def simulated(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("first")
+    with contextlib.chdir(folder):
+        paint(folder / "images")
+        _simulate("first")
+        assert _of_solver(Path(".quorate/blobs/runs/first/models"))
+    return folder
+
+
 @pytest.fixture
-def first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def first(simulated: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A cross-validated simulation of 90 images, whose store has the candidates."""
-    monkeypatch.chdir(tmp_path)
-    paint(tmp_path / "images")
-    _simulate("first")
-    assert _of_solver(Path(".quorate/blobs/runs/first/models"))
+    monkeypatch.chdir(shutil.copytree(simulated, tmp_path / "copy"))
 
 
 @pytest.mark.usefixtures("first")
@@ -92,6 +100,10 @@ def test_no_result_holds_the_candidates_which_show_who_was_trained_on() -> None:
     assert {name for name in exported.tensors if not name.startswith("familiar.")} == {"weight", "bias"}
     assert exported.facts.sha256 == quorate.load("first")._stored.adapter_sha256
     assert not audit_folder(Path("runs/first")).violations
+
+    command("delete", "first", "--yes")
+    _simulate("second", start_from="exported")
+    assert _tested("second") == 0, "an export without its run is not tested on the images that it has learned"
 
 
 @pytest.mark.usefixtures("first")
@@ -107,14 +119,6 @@ def test_a_later_run_tests_on_the_folds_only_while_the_store_has_their_models() 
     report = _simulate("third", start_from="first")
     assert 0 < _tested("third") <= 3 * 3 * 4
     assert any("needs new images" in warning for warning in report["warnings"])
-
-
-@pytest.mark.usefixtures("first")
-def test_an_export_without_its_run_is_not_tested_on_the_images_that_it_has_learned() -> None:
-    command("export", "first", "--to", "exported")
-    command("delete", "first", "--yes")
-    _simulate("second", start_from="exported")
-    assert _tested("second") == 0
 
 
 def test_an_old_run_gives_a_clean_export_and_stays_untouched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

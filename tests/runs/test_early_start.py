@@ -1,6 +1,7 @@
 """The ready sites get a model without a site that encodes or comes late, and the run then takes that site in."""
 
 import contextlib
+import functools
 
 import pytest
 
@@ -22,7 +23,7 @@ from quorate.schemas.decisions import Sent
 from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import OpenTask
 from tests.support.embedded import Killed
-from tests.support.four_sites import FOUR
+from tests.support.four_sites import FOUR, NARROW
 from tests.support.hospitals import REFUSES, Trouble, assert_sites_survive_crashes
 from tests.support.slow_encoder import ENCODING_S, as_written, commits_of, images, with_slow_south
 from tests.support.small_runs import events
@@ -58,6 +59,11 @@ def with_classes(made):
     return made.model_copy(update={"model": made.model.model_copy(update={"classes": tuple(COLOURS)})})
 
 
+def one_epoch(method, /, **changes):
+    """`as_written`, for a run with a fixed number of versions whose accuracy does not matter."""
+    return as_written(method, **({"method": NARROW} if method == "fedclip" else {}) | changes)
+
+
 def owners(closed):
     return {owner for owner, _ in closed.facts["updates"]}
 
@@ -66,9 +72,20 @@ def with_south(outcome):
     return [closed for closed in events(outcome.events, "closed") if "south" in owners(closed)]
 
 
-@pytest.mark.parametrize("method", ["logistic", *(pytest.param(name, marks=slow) for name in ("fedclip", "lora"))])
-def test_the_ready_sites_get_a_model_and_then_one_with_all(method, images, tmp_path):
-    outcome, seen = watched(with_slow_south(tmp_path, images), as_written(method, masks=False))
+@pytest.fixture(scope="module")
+def with_straggler(images, tmp_path_factory):
+    """The watched run of a method in which south encodes for minutes. Each is made once."""
+
+    @functools.cache
+    def run(method):
+        return watched(with_slow_south(tmp_path_factory.mktemp(method), images), as_written(method, masks=False))
+
+    return run
+
+
+@pytest.mark.parametrize("method", ["logistic", "fedclip", "lora"])
+def test_the_ready_sites_get_a_model_and_then_one_with_all(method, with_straggler):
+    outcome, seen = with_straggler(method)
     early, (joined,) = events(seen, "delivered")[0], events(seen, "joined")
     assert early.at < 2 * SOON_S and early.facts["expected"] == ("south",)
     before = [closed for closed in events(seen, "closed") if closed.at < ENCODING_S]
@@ -81,10 +98,12 @@ def test_the_ready_sites_get_a_model_and_then_one_with_all(method, images, tmp_p
 
 @slow
 @pytest.mark.parametrize("method", ["fedclip", "lora"])
-def test_a_run_that_starts_anew_ends_with_the_model_of_one_without_a_straggler(method, images, tmp_path):
+def test_a_run_that_starts_anew_ends_with_the_model_of_one_without_a_straggler(
+    method, with_straggler, images, tmp_path
+):
     expected = with_slow_south(tmp_path / "in-time", images, 0.0).run(as_written(method, masks=False))
     assert not events(expected.events, "deferred")
-    outcome = with_slow_south(tmp_path / "goes-on", images).run(as_written(method, masks=False))
+    outcome, _ = with_straggler(method)
     (restart,) = (closed for closed in events(outcome.events, "closed") if closed.facts.get("starts_anew"))
     assert outcome.report.version == restart.version + expected.report.version
     assert outcome.report.adapter_sha256 == expected.report.adapter_sha256
@@ -94,7 +113,7 @@ def test_a_run_that_starts_anew_ends_with_the_model_of_one_without_a_straggler(m
 def test_the_early_training_is_given_up_as_soon_as_the_site_is_ready(images, tmp_path):
     sites = with_slow_south(tmp_path, images, 100.0)
     sites.seconds |= dict.fromkeys(READY, 17.0)
-    outcome, seen = watched(sites, as_written("fedclip", masks=False, rounds={"tolerance": 0, "versions": 6}))
+    outcome, seen = watched(sites, one_epoch("fedclip", masks=False, rounds={"tolerance": 0, "versions": 6}))
     (joined,), lost = events(seen, "joined"), events(seen, "lost")
     restart = next(closed for closed in events(seen, "closed") if closed.facts.get("starts_anew"))
     assert restart.version == joined.version + 1
@@ -172,9 +191,17 @@ def test_all_processes_of_a_deferred_site_go_on_encoding(images, tmp_path):
     ],
 )
 def test_a_masked_run_waits_for_a_site_that_encodes(like, changes, images, tmp_path):
-    rounds = {"versions": 2} | changes.get("rounds", {})
-    outcome = with_slow_south(tmp_path, images).run(as_written(like, masks=True, **changes | {"rounds": rounds}))
-    assert not events(outcome.events, "deferred") and "south" in owners(events(outcome.events, "closed")[0])
+    rounds, seen = {"versions": 2} | changes.get("rounds", {}), []
+
+    def until_version_1(event):
+        seen.append(event)
+        if event.event == "closed":
+            raise Killed
+
+    made = one_epoch(like, masks=True, **changes | {"rounds": rounds})
+    with pytest.raises(Killed):
+        with_slow_south(tmp_path, images).run(made, watch=until_version_1)
+    assert not events(seen, "deferred") and "south" in owners(seen[-1])
 
 
 @slow
@@ -187,7 +214,7 @@ def test_a_refusal_does_not_end_a_run_that_reaches_its_floor_with_the_straggler(
 
 @slow
 def test_a_run_that_is_resumed_much_later_still_expects_its_straggler(images, tmp_path):
-    sites, made = with_slow_south(tmp_path, images, 4000.0), as_written("fedclip", masks=False, rounds={"versions": 2})
+    sites, made = with_slow_south(tmp_path, images, 4000.0), one_epoch("fedclip", masks=False, rounds={"versions": 2})
 
     def crash(event):
         if event.event == "delivered":
@@ -216,7 +243,7 @@ def test_one_failure_does_not_cost_a_site_its_place_after_it_has_asked_for_more_
                 Trouble("south", "describe", until=230.0, failure={"code": "infra", "message": "the store is away"}),
             ]
 
-    outcome, _ = watched(sites, as_written("fedclip", masks=False, rounds={"versions": 2}), begin)
+    outcome, _ = watched(sites, one_epoch("fedclip", masks=False, rounds={"versions": 2}), begin)
     assert with_south(outcome)[0].at >= 230.0
 
 
@@ -242,7 +269,7 @@ def test_switching_a_site_on_does_not_stop_the_rounds(images, tmp_path):
     """South is off at the start. Each of its tasks then takes 50 s, and those of the others take 10."""
     sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", seconds=80.0)])
     sites.seconds = dict.fromkeys(READY, 10.0) | {"south": 50.0}
-    made = with_classes(as_written("fedclip", masks=True, rounds={"versions": 18, "tolerance": 0, "min_updates": 2}))
+    made = with_classes(one_epoch("fedclip", masks=True, rounds={"versions": 18, "tolerance": 0, "min_updates": 2}))
     outcome = sites.run(made)
     (joined,) = events(outcome.events, "joined")
     assert len([closed for closed in events(outcome.events, "closed") if joined.at - 50 < closed.at < joined.at]) >= 4
@@ -253,7 +280,7 @@ def test_switching_a_site_on_does_not_stop_the_rounds(images, tmp_path):
 def test_the_first_share_of_a_new_site_waits_for_a_floor_of_others(images, tmp_path):
     """After south has joined, west is slow. The other three are a quorum, but two would not hide south well."""
     sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", seconds=70.0)])
-    made = with_classes(as_written("fedclip", masks=True, rounds={"tolerance": 0, "versions": 14, "min_updates": 2}))
+    made = with_classes(one_epoch("fedclip", masks=True, rounds={"tolerance": 0, "versions": 14, "min_updates": 2}))
     sites.seconds = dict.fromkeys(READY, 4.0)
     outcome, _ = watched(
         sites, made, lambda event: sites.seconds.update({"west": 40.0} if event.event == "joined" else {})
@@ -265,13 +292,13 @@ def test_the_first_share_of_a_new_site_waits_for_a_floor_of_others(images, tmp_p
 @slow
 @pytest.mark.parametrize(("method", "masks"), [("logistic", False), ("logistic", True), ("fedclip", False)])
 def test_a_run_survives_crashes_while_it_waits_for_a_straggler(method, masks, images, tmp_path, sweep):
-    made = as_written(method, masks=masks, rounds={"versions": 3, "min_updates": 1})
+    made = one_epoch(method, masks=masks, rounds={"versions": 3, "min_updates": 1})
     assert_sites_survive_crashes(lambda root: with_slow_south(root, images), made, tmp_path, sweep)
 
 
 @slow
-def test_the_audit_finds_an_unannounced_new_start_and_an_update_of_the_early_model(images, tmp_path):
-    outcome = with_slow_south(tmp_path, images).run(as_written("fedclip", masks=False, rounds={"versions": 2}))
+def test_the_audit_finds_an_unannounced_new_start_and_an_update_of_the_early_model(with_straggler):
+    outcome, _ = with_straggler("fedclip")
 
     def violations(name, **facts):
         history = History()

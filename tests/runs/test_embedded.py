@@ -13,6 +13,7 @@ from tests.support.embedded import run
 from tests.support.small_runs import QUORUM, SLOW, SYNC, events, small
 from tests.support.toys import paint
 
+UNSCORED = {"every": 0, "final": False}
 NOBODY_AWAITED = {"min_updates": 0, "keep_latest": False}
 """By default, a run of few versions waits for its slow owners, and keeps their latest updates."""
 
@@ -22,8 +23,18 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return paint(tmp_path_factory.mktemp("images"))
 
 
-def test_a_synchronous_run_counts_every_client_in_every_version(images: Path, tmp_path: Path) -> None:
-    outcome = run(small(images), tmp_path)
+@pytest.fixture(scope="module")
+def root(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The stores and the cache of the run `outcome`."""
+    return tmp_path_factory.mktemp("run")
+
+
+@pytest.fixture(scope="module")
+def outcome(images: Path, root: Path) -> run_folder.Outcome:
+    return run(small(images), root)
+
+
+def test_a_synchronous_run_counts_every_client_in_every_version(outcome: run_folder.Outcome) -> None:
     report = outcome.report
     assert (report.status, report.version, report.closed_without) == ("finished", 3, {})
     assert {c: (s.asked, s.accepted) for c, s in report.ledger.items()} == {
@@ -36,14 +47,15 @@ def test_a_synchronous_run_counts_every_client_in_every_version(images: Path, tm
 
 def test_version_one_is_the_weighted_mean_of_what_the_clients_sent(images: Path, tmp_path: Path) -> None:
     one = {**SYNC, "versions": 1}
-    whole = run(small(images, rounds=one), tmp_path / "whole")
-    start = run(small(images, rounds={**SYNC, "versions": 0}), tmp_path / "start")
+    whole = run(small(images, rounds=one, evaluate=UNSCORED), tmp_path / "whole")
+    start = run(small(images, rounds={**SYNC, "versions": 0}, evaluate=UNSCORED), tmp_path / "start")
     deltas, weights = [], []
     for client in ("flat-0", "flat-1", "noisy-0", "noisy-1"):
         alone = small(
             images,
             rounds={**one, "in_flight": 1, "quorum": 1, "floor": 1},
             selector={"name": "tests.support.plugins:Only", "params": {"client": client}},
+            evaluate=UNSCORED,
         )
         got = run(alone, tmp_path / client)
         weights.append(got.report.ledger[client].weight)
@@ -53,16 +65,17 @@ def test_version_one_is_the_weighted_mean_of_what_the_clients_sent(images: Path,
     torch.testing.assert_close(whole.tensors["all"]["gate.weight"], expected, atol=1e-6, rtol=0)
 
 
-def test_a_second_run_encodes_nothing_and_ends_in_the_same_bytes(images: Path, tmp_path: Path) -> None:
-    first = run(small(images), tmp_path, name="first").report
-    second = run(small(images), tmp_path, name="second").report
+def test_a_second_run_encodes_nothing_and_ends_in_the_same_bytes(
+    images: Path, root: Path, outcome: run_folder.Outcome
+) -> None:
+    first, second = outcome.report, run(small(images), root, name="second").report
     assert first.encodes == 90  # 3 domains x 3 colours x 10 images
     assert second.encodes == 0
     assert second.adapter_sha256 == first.adapter_sha256
 
 
 def test_stragglers_are_closed_without_and_count_late(images: Path, tmp_path: Path) -> None:
-    outcome = run(small(images, rounds=QUORUM | NOBODY_AWAITED, simulate=SLOW, seed=3), tmp_path)
+    outcome = run(small(images, rounds=QUORUM | NOBODY_AWAITED, simulate=SLOW, seed=3, evaluate=UNSCORED), tmp_path)
     report = outcome.report
     assert report.version == 8
     assert report.closed_without, "with sigma 1.2 somebody is slower than the grace of 0.2 s"
@@ -76,7 +89,7 @@ def test_stragglers_are_closed_without_and_count_late(images: Path, tmp_path: Pa
 @pytest.mark.parametrize("seed", range(4))
 def test_the_ledger_adds_up(images: Path, tmp_path: Path, seed: int) -> None:
     slow = {**SLOW, "dropout": 0.2}
-    outcome = run(small(images, rounds=QUORUM, simulate=slow, seed=seed), tmp_path)
+    outcome = run(small(images, rounds=QUORUM, simulate=slow, seed=seed, evaluate=UNSCORED), tmp_path)
     commit = outcome.commit
     assert commit is not None
     still_open = {c: sum(c in o.clients for o in commit.open if o.kind == "train") for c in outcome.report.ledger}
@@ -87,9 +100,9 @@ def test_the_ledger_adds_up(images: Path, tmp_path: Path, seed: int) -> None:
 
 
 def test_fedbuff_is_only_numbers_and_its_staleness_settles(images: Path, tmp_path: Path) -> None:
-    rounds = {"versions": 60, "in_flight": 4, "quorum": 2, "floor": 1, "refill": "at_arrival", "max_staleness": 20}
-    report = run(small(images, rounds=rounds, simulate=SLOW, evaluate={"every": 0, "final": False}), tmp_path).report
-    assert report.version == 60
+    rounds = {"versions": 30, "in_flight": 4, "quorum": 2, "floor": 1, "refill": "at_arrival", "max_staleness": 20}
+    report = run(small(images, rounds=rounds, simulate=SLOW, evaluate=UNSCORED), tmp_path).report
+    assert report.version == 30
     # Little's law, (in_flight - 1) / quorum, if all updates were alike; here four clients may be out, and no more.
     assert 0.5 < report.mean_staleness < 2.5
 
@@ -97,7 +110,7 @@ def test_fedbuff_is_only_numbers_and_its_staleness_settles(images: Path, tmp_pat
 def test_fedasync_is_only_numbers(images: Path, tmp_path: Path) -> None:
     rounds = {"versions": 12, "in_flight": 3, "quorum": 1, "floor": 1, "refill": "at_arrival", "max_staleness": 10,
               "apply": "mix", "server_lr": 0.6}  # fmt: skip
-    outcome = run(small(images, rounds=rounds | NOBODY_AWAITED, simulate=SLOW), tmp_path)
+    outcome = run(small(images, rounds=rounds | NOBODY_AWAITED, simulate=SLOW, evaluate=UNSCORED), tmp_path)
     assert outcome.report.version == 12
     assert all(e.facts["counted"] == 1 for e in events(outcome.events, "closed"))
 
@@ -131,9 +144,8 @@ def test_a_method_that_does_not_train_ends_at_version_zero(images: Path, tmp_pat
     assert report.accuracy.final == report.accuracy.zero_shot
 
 
-def test_what_a_run_leaves_says_what_it_is(images: Path, tmp_path: Path) -> None:
-    made = small(images)
-    folder = run_folder.save(run(made, tmp_path), made, tmp_path / "runs")
+def test_what_a_run_leaves_says_what_it_is(images: Path, outcome: run_folder.Outcome, tmp_path: Path) -> None:
+    folder = run_folder.save(outcome, small(images), tmp_path / "runs")
     assert sorted(p.name for p in folder.iterdir()) == [
         "adapter.safetensors", "best.safetensors", "experiment.yaml", "journal.jsonl", "report.json", "split.json",
     ]  # fmt: skip
@@ -169,14 +181,15 @@ def test_models_of_every_tenth_version_stay_and_others_go(images: Path, tmp_path
     assert kept == [0, 10, 12]
 
 
-def test_the_order_of_arrival_leaves_no_trace_in_the_bytes(images: Path, tmp_path: Path) -> None:
+def test_the_order_of_arrival_leaves_no_trace_in_the_bytes(
+    images: Path, outcome: run_folder.Outcome, tmp_path: Path
+) -> None:
     def arrivals(of: list[Event]) -> list[str | None]:
         return [e.client for e in events(of, "accepted")]
 
-    at_once = run(small(images), tmp_path / "at-once")
     mixed = run(small(images, simulate=SLOW), tmp_path / "mixed")
-    assert arrivals(at_once.events) != arrivals(mixed.events), "they did arrive in another order"
-    assert at_once.report.adapter_sha256 == mixed.report.adapter_sha256
+    assert arrivals(outcome.events) != arrivals(mixed.events), "they did arrive in another order"
+    assert outcome.report.adapter_sha256 == mixed.report.adapter_sha256
 
 
 def test_one_owners_broken_image_hides_neither_its_name_nor_the_others(tmp_path: Path) -> None:

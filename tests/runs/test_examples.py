@@ -18,6 +18,7 @@ from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.loader import resolve_document
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Data
+from tests.support.api_experiments import TOY
 from tests.support.page_examples import FENCE, ROOT, type_line
 
 TUTORIAL = ROOT / "docs/tutorial.md"  # tests/stack/test_tutorial.py types it
@@ -128,7 +129,8 @@ def test_a_page_runs_from_top_to_bottom(
 def test_the_command_that_a_plugin_suggests_runs(line: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(loader, "resolve_document", resolve_document)  # with all owners, whom a selector needs
-    type_line(f"{line} --set rounds.versions=2 --set evaluate.alone=false")
+    quick = (f"model={TOY}", "rounds.versions=2", "method.params.epochs=1", "evaluate={alone: false, final: false}")
+    type_line(" ".join([line, *(f"--set '{setting}'" for setting in quick)]))
 
 
 @pytest.mark.parametrize(

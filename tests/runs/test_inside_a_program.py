@@ -5,7 +5,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -49,14 +49,19 @@ def doubles() -> Iterator[None]:
 
 
 MODES = {
-    "no_grad": torch.no_grad,
-    "inference": torch.inference_mode,
-    "autocast": lambda: torch.autocast("cpu"),
-    "float64": doubles,
-    "device": lambda: torch.device("meta"),
-    "tf32": lambda: torch.backends.flags(fp32_precision="tf32"),
-    "bf16": lambda: torch.backends.flags(fp32_precision="bf16"),
+    "no_grad, autocast, tf32, device": lambda: (
+        torch.no_grad(),
+        torch.autocast("cpu"),
+        torch.backends.flags(fp32_precision="tf32"),
+        torch.device("meta"),
+    ),
+    "inference, float64, bf16": lambda: (
+        torch.inference_mode(),
+        doubles(),
+        torch.backends.flags(fp32_precision="bf16"),
+    ),
 }
+"""Modes that are set together. None of them hides the effect of another."""
 
 
 def settings() -> list[object]:
@@ -74,7 +79,9 @@ def test_a_mode_of_torch_changes_nothing_and_stays(
 ) -> None:
     expected = result.predict_proba(FILE)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path))
-    with MODES[mode]():
+    with ExitStack() as modes:
+        for one in MODES[mode]():
+            modes.enter_context(one)
         before = settings()
         again = quorate.run(EXPERIMENT, verbose=False)
         found = again.predict_proba(FILE), again.model(again.model.preprocess(FILE.read_bytes())[None])

@@ -58,7 +58,7 @@ def sites(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Fede
 
 
 def fedclip(rounds: dict[str, Any]) -> Experiment:
-    return federated(rounds, method="fedclip", evaluate={"every": 3})
+    return federated(rounds, method="fedclip", evaluate={"every": 3, "alone": False})
 
 
 def settings() -> Settings:
@@ -190,7 +190,7 @@ def test_a_round_that_goes_on_without_a_slow_site_is_held_up_only_by_its_grace(
     sites, method: str, grace_s: float
 ) -> None:
     rounds = GOING_ON | {"grace_s": grace_s, "tolerance": None, "short_tasks": False}
-    sites(**FAST, south=7.5).run(federated(rounds, method=method, evaluate={"every": 8}))
+    sites(**FAST, south=7.5).run(federated(rounds, method=method, evaluate={"every": 8, "alone": False}))
     paces = {pace.name: pace for pace in RunCatalog(settings()).timeline("r").pace}
     # Without a grace period, only the last round waits: for the one update that `min_updates` asks of each site.
     assert paces["south"].held_up == (tuple(range(1, 9)) if grace_s else (8,))

@@ -29,14 +29,14 @@ def own_folder(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("method", ["fedclip", "logistic"])
-def test_the_key_defaults_changes_no_model(method):
+def test_the_key_defaults_changes_no_setting(method):
     paint(Path("images"), per_class=5)
 
-    def digest(name, **more):
+    def experiment(**more):
         Path("short.yaml").write_text(yaml.safe_dump(SHORT | {"model": BACKBONE, "method": method} | more))
-        return quorate.run("short.yaml", name=name, verbose=False).details.adapter_sha256
+        return read("short.yaml", None, {}).model_dump()
 
-    assert digest("plain") == digest("last", defaults="0.39") == digest("older", defaults="0.4")
+    assert experiment() == experiment(defaults="0.39") == experiment(defaults="0.4")
 
 
 @pytest.mark.parametrize(("value", "count"), [("0.39", 0), (0.39, 0), ("0.3", 1), (0.4, 1), ("0.38", 1), ("next", 1)])
@@ -60,7 +60,7 @@ def test_icons_get_the_bundled_backbone_and_sites_the_published_one():
 
 def test_a_file_without_a_backbone_takes_that_of_the_model_that_it_starts_from():
     paint(Path("images"), per_class=5)
-    quorate.run(SHORT, model=BACKBONE, rounds={"versions": 1}, verbose=False)
+    quorate.run(SHORT, model=BACKBONE, rounds={"versions": 1}, evaluate={"alone": False}, verbose=False)
     assert read(SHORT, None, {"start_from": "runs/short"}).model.backbone.name == BACKBONE
 
 

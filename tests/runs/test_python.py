@@ -1,10 +1,10 @@
 """Quorate from Python: `import quorate` in scripts, notebooks, threads and web servers."""
 
+import contextlib
 import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -19,22 +19,38 @@ import quorate
 from quorate.api import html
 from quorate.schemas.errors import ConfigError, DataError, LeaseLost, RunFailed
 from quorate.schemas.experiment import Experiment
-from tests.support.api_experiments import TOY, experiment
+from tests.support import api_experiments
+from tests.support.api_experiments import TOY
 from tests.support.toys import ToyBackbone, paint
 
 
+def experiment(**changes: Any) -> dict[str, Any]:
+    return api_experiments.experiment(evaluate={"every": 2, "alone": False}, **changes)
+
+
 @pytest.fixture(autouse=True)
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A user's folder with `images`."""
     paint(tmp_path / "images")
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
-    yield tmp_path
+    return tmp_path
 
 
-def test_a_result_has_numbers_and_classifies() -> None:
-    result = quorate.run(experiment())
-    assert (result.name, result.folder) == ("mine", Path("runs/mine").absolute())
+@pytest.fixture(scope="module")
+def result(tmp_path_factory: pytest.TempPathFactory) -> quorate.Result:
+    """A run with all default scores, on the same images in another folder."""
+    with contextlib.chdir(paint(tmp_path_factory.mktemp("python") / "images").parent):
+        return quorate.run(api_experiments.experiment())
+
+
+@pytest.fixture
+def first(result: quorate.Result) -> quorate.Result:
+    """That run, copied into the user's folder."""
+    shutil.copytree(result.folder, "runs/mine")
+    return quorate.load("mine")
+
+
+def test_a_result_has_numbers_and_classifies(result: quorate.Result) -> None:
     assert result.accuracy == result.details.accuracy.mean == result.history[-1]["accuracy"]
     assert [row["version"] for row in result.history] == [0, 2, 4]
     assert [(row["client"], row["images"], row["asked"]) for row in result.clients] == [
@@ -75,15 +91,15 @@ def test_an_experiment_is_a_file_a_dict_or_an_object_and_arguments_change_it() -
 
 
 def test_the_same_name_gives_the_same_run(capsys: pytest.CaptureFixture[str]) -> None:
-    assert quorate.run(experiment(), name=7).name == quorate.load(7).name == "7"  # type: ignore[arg-type]
-    first = quorate.run(experiment(), name="a")
-    again = quorate.run(experiment(), name="a")
+    first = quorate.run(experiment(), name=7)
+    assert (first.name, quorate.load(7).name, first.folder) == ("7", "7", Path("runs/7").absolute())
+    again = quorate.run(experiment(), name="7")
     assert again.details == first.details
-    with pytest.raises(ConfigError, match="run a exists with another experiment"):
-        quorate.run(experiment(), name="a", seed=1)
+    with pytest.raises(ConfigError, match="run 7 exists with another experiment"):
+        quorate.run(experiment(), name="7", seed=1)
 
 
-def test_a_callback_sees_each_version_and_may_stop_the_run() -> None:
+def test_a_callback_sees_each_version_and_may_stop_the_run(result: quorate.Result) -> None:
     seen: list[quorate.Progress] = []
 
     def stop(progress: quorate.Progress) -> None:
@@ -95,12 +111,13 @@ def test_a_callback_sees_each_version_and_may_stop_the_run() -> None:
         quorate.run(experiment(), name="a", callback=stop, verbose=False)
     assert [p.version for p in seen if p.accuracy is not None][-1] == 2
     assert not Path("runs").exists()
-    result = quorate.run(experiment(), name="a", callback=seen.append, verbose=False)
-    assert result.accuracy == seen[-1].accuracy and seen[-1].version == seen[-1].versions == 4
-    assert result.details.adapter_sha256 == quorate.run(experiment(), verbose=False).details.adapter_sha256
+    resumed = quorate.run(experiment(), name="a", callback=seen.append, verbose=False)
+    assert resumed.accuracy == seen[-1].accuracy and seen[-1].version == seen[-1].versions == 4
+    assert resumed.details.adapter_sha256 == result.details.adapter_sha256
 
 
-def test_threads_run_side_by_side() -> None:
+def test_threads_run_side_by_side(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))  # they fill it at the same time
     with ThreadPoolExecutor(3) as pool:
         together = list(pool.map(lambda seed: quorate.run(experiment(), seed=seed, verbose=False), range(3)))
     assert sorted(r.name for r in together) == ["mine", "mine-2", "mine-3"]
@@ -135,20 +152,18 @@ def test_ctrl_c_is_a_keyboard_interrupt_that_says_how_to_go_on() -> None:
     assert quorate.run(experiment(), name="mine", verbose=False).details.version == 4
 
 
-def test_an_earlier_result_is_loaded_by_name_or_folder() -> None:
-    first = quorate.run(experiment(), verbose=False)
+def test_an_earlier_result_is_loaded_by_name_or_folder(first: quorate.Result, result: quorate.Result) -> None:
     image = "images/flat/green/001.png"
     for found in (quorate.load("mine", plugins=[TOY]), quorate.load(first.folder, plugins=[TOY])):
-        assert found.history == first.history
-        assert (found.predict_proba(image) == first.predict_proba(image)).all()
+        assert found.history == result.history
+        assert (found.predict_proba(image) == result.predict_proba(image)).all()
     with pytest.raises(ConfigError, match="which is not part of Quorate"):
         quorate.load("mine").predict(image)
     with pytest.raises(ConfigError, match="there is no run, export or adapter file 'yours'"):
         quorate.load("yours")
 
 
-def test_the_model_is_a_torch_module_and_takes_images_of_pillow() -> None:
-    result = quorate.run(experiment(), verbose=False)
+def test_the_model_is_a_torch_module_and_takes_images_of_pillow(result: quorate.Result) -> None:
     files = sorted(Path("images/noisy").glob("*/00[0-2].png"))
     images = [Image.open(file) for file in files]
     expected = result.predict_proba(files)
@@ -163,8 +178,7 @@ def test_the_model_is_a_torch_module_and_takes_images_of_pillow() -> None:
     assert np.array_equal(result.predict_proba(glass), result.predict_proba("glass.png")), "white, not blue"
 
 
-def test_a_result_makes_a_page() -> None:
-    result = quorate.run(experiment(), verbose=False)
+def test_a_result_makes_a_page(result: quorate.Result) -> None:
     assert result.report() == Path("mine.html") and "<svg" in Path("mine.html").read_text()
     assert result.report("other.html").read_text() == Path("mine.html").read_text()
     with pytest.raises(ConfigError, match=r"cannot write none/x\.html: No such file"):
@@ -190,8 +204,7 @@ def test_two_seeds_are_compared_and_shown() -> None:
     assert all(changed.notes[0] in page for page in (changed._repr_html_(), changed.report().read_text()))
 
 
-def test_a_single_run_is_compared_and_two_of_the_same_name_are_refused() -> None:
-    first = quorate.run(experiment(), verbose=False)
+def test_a_single_run_is_compared_and_two_of_the_same_name_are_refused(first: quorate.Result) -> None:
     for one in (first, "mine", first.folder, [first, "mine"]):
         assert [row["run"] for row in quorate.compare(one).runs] == ["mine"]
     shutil.copytree(first.folder, "copies/mine")
@@ -213,8 +226,7 @@ def test_paths_may_begin_with_a_tilde(folder: Path, monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize(("scale", "kind"), [(1 / 255, "float32"), (4, "int32")])
-def test_an_open_image_of_any_depth_is_seen_like_its_file(scale: float, kind: str) -> None:
-    result = quorate.run(experiment(), verbose=False)
+def test_an_open_image_of_any_depth_is_seen_like_its_file(scale: float, kind: str, result: quorate.Result) -> None:
     grey = np.asarray(Image.open("images/striped/blue/000.png").convert("L"), np.int32)
     Image.fromarray((grey * scale - 300 * (kind == "int32")).astype(kind)).save("deep.tif")
     with Image.open("deep.tif") as image:
@@ -224,8 +236,8 @@ def test_an_open_image_of_any_depth_is_seen_like_its_file(scale: float, kind: st
             result.predict(wrong)  # type: ignore[arg-type]
 
 
-def test_a_notebook_shows_no_markup_of_others() -> None:
-    shown = quorate.run(experiment(), verbose=False)._repr_html_()
+def test_a_notebook_shows_no_markup_of_others(result: quorate.Result) -> None:
+    shown = result._repr_html_()
     classes, questions, owners = shown.split("<table")[1:]
     assert questions.count("<tr>") == classes.count("<tr>") == 3 + 1  # each table has a head
     assert all(f">{owner}" in owners for owner in ("flat", "noisy", "striped"))
@@ -246,7 +258,7 @@ def test_a_check_lists_what_would_stop_a_run(capsys: pytest.CaptureFixture[str])
     assert capsys.readouterr() == ("", "")
 
 
-def test_errors_are_typed_and_name_the_argument() -> None:
+def test_errors_are_typed_and_name_the_argument(result: quorate.Result) -> None:
     with pytest.raises(ConfigError, match=r"the argument rounds.version: unknown key .* did you mean 'versions'"):
         quorate.run(experiment(), rounds={"version": 3}, verbose=False)
     with pytest.raises(ConfigError, match="unknown key 'sed', did you mean 'seed'"):
@@ -262,7 +274,7 @@ def test_errors_are_typed_and_name_the_argument() -> None:
         quorate.run(experiment(data={"params": {"root": "nowhere"}}), verbose=False)
     with pytest.raises(DataError, match="not an image"):
         Path("text.png").write_text("no picture")
-        quorate.run(experiment(), verbose=False).predict("text.png")
+        result.predict("text.png")
 
 
 def test_a_failed_run_raises_and_its_result_can_be_seen() -> None:

@@ -52,15 +52,12 @@ UNTRAINED = ("fedmd", "local_only")
 
 @pytest.fixture(scope="module", autouse=True)
 def folder(tmp_path_factory):
-    """Has `images/OWNER/SPLIT/CLASS`. An export lacks its programs here, because these take seconds."""
+    """Has `images/OWNER/SPLIT/CLASS`."""
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder := tmp_path_factory.mktemp("scored"))
         patch.setenv("QUORATE_BLOBS", f"file:{folder / 'blobs'}")
         patch.setenv("QUORATE_CACHE", str(folder / "cache"))
-        patch.setattr(Classifier, "_exported", lambda *_: b"")
-        patch.setattr(_self_check, "check", lambda *_: None)
         patch.setattr(serve, "make_server", Server)
-        as_at_sites(patch)
         rows = ["path,label,domain,split"]
         for file in sorted(paint(folder / "painted", domains=(*OWNERS, HELD_OUT), per_class=12).glob("*/[ab]*/*")):
             owner, label = file.parts[-3:-1]
@@ -71,6 +68,13 @@ def folder(tmp_path_factory):
         Path("images.csv").write_text("\n".join(rows))
         yield folder
         ran.cache_clear()
+
+
+@pytest.fixture
+def without_programs(monkeypatch):
+    """An export lacks its programs, because these take seconds."""
+    monkeypatch.setattr(Classifier, "_exported", lambda *_: b"")
+    monkeypatch.setattr(_self_check, "check", lambda *_: None)
 
 
 class Server:
@@ -90,7 +94,9 @@ def ran(method, name=None, **changes):
     data = {"name": "csv", "params": {"file": "images.csv"}, "partition": "by_domain", "hold_out": [HELD_OUT]}
     asked = {"data": data, "model": "tiny", "method": {"name": method, "params": params | changes}}
     asked |= {"rounds": {"versions": 4}, "evaluate": {"every": 0, "alone": method == "licfl"}}
-    return quorate.run(asked | more, name=name or method, verbose=False)
+    with pytest.MonkeyPatch.context() as patch:
+        as_at_sites(patch)
+        return quorate.run(asked | more, name=name or method, verbose=False)
 
 
 def shared(method):
@@ -141,9 +147,10 @@ class WithProperty(LocalOnly):
 
 
 @pytest.mark.parametrize("name", ["Mine", "WithProperty"])
-def test_the_untrained_shared_model_of_a_method_from_outside_is_named_too(name):
+def test_the_untrained_shared_model_of_a_method_from_outside_is_named_too(name, monkeypatch):
     mine, data = f"{__name__}:{name}", {"name": "csv", "params": {"file": "images.csv"}, "partition": "by_domain"}
     asked = {"data": data, "model": "tiny", "method": mine, "rounds": {"versions": 1}}
+    as_at_sites(monkeypatch)
     result = quorate.run(asked, evaluate={"alone": False}, name=name.lower(), verbose=False)
     assert result.details.scored_with == "personal" and result.details.untrained_shared
     assert "untrained" in done(f"report {name.lower()}").stdout
@@ -164,6 +171,7 @@ def test_a_description_has_the_score_that_the_model_really_has(method):
 
 
 @pytest.mark.parametrize("method", METHODS)
+@pytest.mark.usefixtures("without_programs")
 def test_all_commands_and_the_card_describe_the_model_alike_and_their_advice_works(method):
     ran(method)
     model = f"{method} --variant {shared(method)}"
@@ -189,6 +197,7 @@ def test_all_commands_and_the_card_describe_the_model_alike_and_their_advice_wor
 
 
 @pytest.mark.parametrize("method", METHODS)
+@pytest.mark.usefixtures("without_programs")
 def test_the_result_names_its_models_and_its_next_steps_work(method):
     result = ran(method)
     kind = "personal" if has_personal_models(method) else "joint" if method == "logistic" else "variants"
@@ -234,6 +243,7 @@ def test_a_comparison_takes_the_only_model_of_a_version_without_that_of_the_owne
     assert "untrained" in other and "owner " not in other
 
 
+@pytest.mark.usefixtures("without_programs")
 def test_an_earlier_best_version_has_a_shared_model_and_no_personal_ones(monkeypatch):
     monkeypatch.setattr("quorate.orchestrator.engine.core.validation._is_clearly_above", lambda *_: True)
     assert ran("pfedmac", "level", lr=1e-9, gamma=0).details.best.version == 0
@@ -267,6 +277,7 @@ def test_nothing_uses_a_model_that_was_not_scored_unless_it_is_named(method):
 
 
 @pytest.mark.parametrize(("method", "has_owners"), [("licfl", False), ("pfedmac", True)])
+@pytest.mark.usefixtures("without_programs")
 def test_an_export_needs_a_choice_only_if_it_has_the_models_of_the_owners(method, has_owners):
     export = quorate.load(ran(method).name, variant=shared(method)).export(f"{method}-chosen")
     ended = command("predict", str(export), "images/east/test")
@@ -276,10 +287,12 @@ def test_an_export_needs_a_choice_only_if_it_has_the_models_of_the_owners(method
 @pytest.mark.parametrize("is_refitted", [True, False])
 def test_a_model_that_was_refitted_after_its_test_says_so(is_refitted):
     asked = {"data": {"params": {"root": "painted"}, "partition": "by_domain"}, "model": "tiny", "method": "logistic"}
+    asked["rounds"] = {"versions": 2}
     result = quorate.run(asked, use_all_labels=is_refitted, evaluate={"alone": False}, verbose=False)
     assert ("refitted" in done(f"predict {result.name} images/east/test").stderr) == is_refitted
 
 
+@pytest.mark.usefixtures("without_programs")
 def test_a_damaged_description_in_an_export_is_left_out():
     export = quorate.load(ran("local_only").name, variant="all").export("damaged")
     config = json.loads((file := export / "config.json").read_text())

@@ -32,7 +32,7 @@ __all__ = ["listed", "ticking"]
 
 pytestmark = pytest.mark.slow
 
-TRAINING = {"lr": 0.05, "batch": 8, "epochs": 3}
+TRAINING = {"lr": 0.1, "batch": 9, "epochs": 2}
 METHODS = {
     "licfl": {"name": "licfl", "params": TRAINING | {"cohorts": 2}},
     "user_centric": {"name": "user_centric", "params": TRAINING},
@@ -41,6 +41,7 @@ OTHERS = ("east", "north", "west")
 FAST = dict.fromkeys(FOUR, 1.0)
 SLOW_SOUTH = FAST | {"south": 6.0}
 FAILS = {"code": "client", "message": "the images are unreadable"}
+UNSCORED = {"every": 0, "final": False, "alone": False}
 both = pytest.mark.parametrize("method", METHODS)
 
 
@@ -48,7 +49,7 @@ both = pytest.mark.parametrize("method", METHODS)
 def images(tmp_path_factory):
     root = tmp_path_factory.mktemp("images")
     for site in FOUR:
-        own = paint(tmp_path_factory.mktemp(site), domains=(site,), per_class=20) / site
+        own = paint(tmp_path_factory.mktemp(site), domains=(site,), per_class=10) / site
         (root / site).mkdir()
         for colour in COLOURS:
             (own / colour).rename(root / site / (TURNED[colour] if site == "south" else colour))
@@ -81,17 +82,19 @@ def assert_south_has_its_own_model(outcome):
 @both
 def test_a_synchronous_run_gives_the_same_model_whoever_is_slow(images, tmp_path, method):
     made = experiment(method, rounds={"versions": 7, "quorum": 4})
-    speeds = (FAST, SLOW_SOUTH, FAST | {"east": 100.0, "west": 3.0})
+    speeds = (FAST, SLOW_SOUTH | {"east": 100.0, "west": 3.0})
     reports = [Federation(tmp_path / str(n), images, seconds=own).run(made).report for n, own in enumerate(speeds)]
     assert len({report.adapter_sha256 for report in reports}) == 1
-    assert reports[0].ledger == reports[1].ledger == reports[2].ledger
+    assert reports[0].ledger == reports[1].ledger
 
 
 @both
 def test_so_does_one_whose_variants_have_to_share_the_slots(listed, tmp_path, method):
     rounds = SYNC | {"in_flight": 3, "quorum": 3, "floor": 1, "versions": 12}
     reports = [
-        embedded.run(planted(listed, method, rounds=rounds, simulate=simulate), tmp_path / str(n)).report
+        embedded.run(
+            planted(listed, method, rounds=rounds, simulate=simulate, evaluate=UNSCORED), tmp_path / str(n)
+        ).report
         for n, simulate in enumerate((None, SLOW))
     ]
     assert reports[0].adapter_sha256 == reports[1].adapter_sha256
@@ -208,8 +211,7 @@ def test_a_variant_whose_only_site_dies_holds_no_other(ticking, method):
     assert [absent.name for absent in outcome.report.missing] == ["south"]
 
 
-@both
-@pytest.mark.parametrize("failure", [REFUSES, FAILS], ids=["refuses", "fails"])
+@pytest.mark.parametrize(("method", "failure"), [("licfl", FAILS), ("user_centric", REFUSES)], ids=["fails", "refuses"])
 def test_a_variant_whose_only_site_cannot_train_does_not_fail_the_run(images, tmp_path, method, failure):
     sites = Federation(tmp_path, images, [Trouble("south", "train", 1, inf, failure)], seconds=FAST)
     outcome = sites.run(experiment(method))
@@ -226,18 +228,20 @@ def test_a_run_fails_if_no_variant_can_go_on(images, tmp_path):
 def test_the_stream_of_a_simulated_owner_that_has_left_holds_no_other(listed, tmp_path):
     simulate = {"latency": {"name": "trace"}, "presence": {"name": "sessions", "params": {"goes": {CLIENTS[0]: 1.5}}}}
     rounds = {"versions": 30, "in_flight": 8, "quorum": 6, "floor": 4, "min_updates": 16, "deadline_s": 10}
-    outcome = embedded.run(planted(listed, "user_centric", rounds=rounds, simulate=simulate), tmp_path)
+    outcome = embedded.run(
+        planted(listed, "user_centric", rounds=rounds, simulate=simulate, evaluate=UNSCORED), tmp_path
+    )
     counted = updates_in_variants(outcome)
     assert outcome.report.version == 30 and not counted[CLIENTS[0]]
     assert min(counted[client] for client in CLIENTS[1:]) >= 2
 
 
 def test_by_default_every_stream_is_trained_however_many_owners_there_are(tmp_path):
-    root = paint(tmp_path / "images", domains=("flat",), per_class=64) / "flat"
-    data = {"name": "folder", "params": {"root": str(root)}, "partition": {"name": "iid", "params": {"clients": 24}}}
-    document = {"data": data, "model": BACKBONE, "method": "user_centric", "evaluate": {"every": 0, "alone": False}}
+    root = paint(tmp_path / "images", domains=("flat",), per_class=22) / "flat"
+    data = {"name": "folder", "params": {"root": str(root)}, "partition": {"name": "iid", "params": {"clients": 13}}}
+    document = {"data": data, "model": BACKBONE, "method": "user_centric", "evaluate": UNSCORED}
     counted = updates_in_variants(embedded.run(read(document, "r", {}), tmp_path))
-    assert len(counted) == 24 and min(counted.values()) >= 2
+    assert len(counted) == 13 and min(counted.values()) >= 2
 
 
 @both

@@ -17,14 +17,14 @@ from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.errors import ConfigError
 from tests.support.call_counts import ctrl_c_at
-from tests.support.command_line import Quorate, quorate
+from tests.support.command_line import Quorate, cli
 from tests.support.embedded import run
 from tests.support.held_method import held
 from tests.support.long_run import long, started
 from tests.support.small_runs import QUORUM, SLOW, small
 from tests.support.toys import paint
 
-__all__ = ["quorate"]
+__all__ = ["cli"]
 
 
 @pytest.fixture(scope="module")
@@ -148,7 +148,7 @@ def test_without_the_library_it_says_what_to_install(tmp_path: Path, monkeypatch
         tensorboard.ScalarWriter(tmp_path)
 
 
-def test_the_command_writes_them_and_goes_alone(quorate: Quorate, tmp_path: Path) -> None:
+def test_the_command_writes_them_and_goes_alone(cli: Quorate, tmp_path: Path) -> None:
     images = paint(tmp_path / "images")
     asked = f"""
 name: seen
@@ -156,12 +156,13 @@ data: {{name: folder, params: {{root: {images}}}, partition: {{name: by_domain}}
 model: {{backbone: {{name: "tests.support.toys:ToyBackbone"}}}}
 method: {{name: fedavg}}
 rounds: {{versions: 2, in_flight: 3, quorum: 3, floor: 1}}
+evaluate: {{alone: false}}
 """
     (tmp_path / "seen.yaml").write_text(asked)
-    assert quorate("run", str(tmp_path / "seen.yaml"), QUORATE_TENSORBOARD=str(tmp_path / "live")).code == 0
-    done = quorate("report", "seen", "--tensorboard", str(tmp_path / "after"))
+    assert cli("run", str(tmp_path / "seen.yaml"), QUORATE_TENSORBOARD=str(tmp_path / "live")).code == 0
+    done = cli("report", "seen", "--tensorboard", str(tmp_path / "after"))
     assert done.code == 0, done.err
     live, after = read(tmp_path / "live" / "seen"), read(tmp_path / "after")
     assert live == after and after["updates/counted"] == {1: 3.0, 2: 3.0}
-    refused = quorate("report", "seen", "--tensorboard", str(tmp_path / "other"), "--json")
+    refused = cli("report", "seen", "--tensorboard", str(tmp_path / "other"), "--json")
     assert (refused.code, refused.err.count("\n")) == (2, 1)
