@@ -312,6 +312,7 @@ def with_remarks(title, usual, odd, other=None):
         ("nota", "", "2 no es la especie indicada", None),
         ("extra", "", "not a cat", "Anna Meyer"),
         ("qc", "", "Poor Quality", "Dr. Smith"),
+        ("review", "", "No. Dog", "Prof. Smith"),
     ],
 )
 def test_a_remark_that_may_take_a_label_back_is_asked_about(title, usual, odd, other):
@@ -526,6 +527,38 @@ def test_a_folder_with_the_name_of_a_class_does_not_overrule_a_table(header, row
     table("data/labels.csv", header, *(row.format(i=i, pet=PETS[i % 2]) for i in NUMBERS))
     with pytest.raises(DataError, match="label"):
         for_scores(PETS)
+
+
+@pytest.mark.parametrize(("key", "cell"), [("image", "old/x{}.png"), ("patient", "p{}")])
+def test_a_folder_of_one_class_does_not_overrule_a_table_of_another(key, cell):
+    for i in NUMBERS:
+        photos(f"data/cat/p{i}/x{i}.png")
+    table("data/labels.csv", f"{key},label", *(f"{cell.format(i)},dog" for i in NUMBERS))
+    with pytest.raises(Question, match=r"labels\.csv") as asked:
+        for_scores(PETS)
+    (first, _), (last, _) = asked.value.answers
+    assert for_scores(PETS, roles=first.roles, match="name") == ("dog",)
+    assert for_scores(PETS, exclude=last.exclude) == ("cat",)
+
+
+def test_a_folder_of_one_class_does_not_answer_for_rejected_rows():
+    photos("data/cat/x{i}.png", i=NUMBERS)
+    rows = (f"cat/x{i}.png,cat,{'rejected' if i < 3 else 'done'}" for i in NUMBERS)
+    table("data/labels.csv", "image,label,status", *rows)
+    with pytest.raises(Question, match="status=rejected"):
+        for_scores(PETS)
+    choices = Choices(drop=("status=rejected",))
+    assert len(read_labelled(Path("data"), choices, Path("cache").absolute(), PETS).images) == 17
+
+
+def test_a_table_in_another_encoding_is_only_asked_about_if_it_may_have_labels():
+    draw_classes()
+    rows = "".join(f"x{i}.png,P{i // 2},Müller {i}\n" for i in NUMBERS)
+    Path("data/about.csv").write_text(f"file,patient,author\n{rows}", encoding="cp1252")
+    assert len(set(found_unasked("data").images.groups)) == 10
+    Path("data/about.csv").write_text("file,label\nx0.png,bär\nx1.png,dog\nx2.png,dog\n", encoding="cp1252")
+    with pytest.raises(Question, match=r"about\.csv"):
+        found_unasked("data")
 
 
 @pytest.mark.parametrize("end", ['"do', "\0" * 99], ids=["cut", "zeros"])

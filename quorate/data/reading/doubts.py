@@ -58,8 +58,8 @@ CHECKS = re.compile(rf"{ALLOWS.pattern}|correct|checked|review(ed)?|ok|verdict|q
 MISTAKE = re.compile(r"\bmis ?(label|class|diagnos|annotat)")
 """A remark or a title that names a mistake of the labelling."""
 
-SIGNATURE = re.compile(r"([A-Z][a-z]{0,3}\. ?)+[^\W\da-z][\w'-]+( [^\W\da-z][\w'-]+)?")
-"""A name after an abbreviation or initials, such as `Dr. Smith`. It says who has checked a row."""
+SIGNATURE = re.compile(r"((Prof|[A-Z][^\W\dA-Zaeiou]{0,2})\. ?)+[^\W\da-z][\w'-]+( [^\W\da-z][\w'-]+)?")
+"""A name after an abbreviation or initials, such as `Dr. Smith` but not `No. Dog`. It says who has checked a row."""
 
 LONGEST_REMARK = 6
 """In words. A longer text describes the image."""

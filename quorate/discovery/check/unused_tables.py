@@ -20,8 +20,10 @@ from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.sheets import shape
 from quorate.discovery.propose.split_lists import unused_lists
 from quorate.discovery.propose.tables import TABLE_NAME, without_side_files
+from quorate.discovery.propose.titles import label_rank
 from quorate.infra.disk.file_status import is_file
 from quorate.infra.disk.files import open_regular
+from quorate.infra.formats.tables import WrongEncoding
 from quorate.infra.terminal.formatting import listed, path_text
 from quorate.schemas.errors import DataError
 
@@ -59,10 +61,18 @@ def check_unused_logs(recipe: Recipe, files: Files) -> None:
 def broken_tables(files: Files) -> Iterator[DataError]:
     """Yield the problem of each table that cannot be read, but names several of the images or of their folders."""
     for file, problem in files.tables.broken.items():
+        if isinstance(problem, WrongEncoding) and _is_read_without_labels(file, files):
+            continue
         folders = {name for path in files.tree.images for name in path.split("/")[:-1]}
         cells = _first_cells(file)
         if sum(bool(Path(cell).name in folders or files.tables.all_images.named(cell)) for cell in cells) > 1:
             yield problem
+
+
+def _is_read_without_labels(file: Path, files: Files) -> bool:
+    """Whether a table gives fields in spite of its encoding, and none has a title for labels."""
+    titles = [own.title for own in files.columns if own.table == file]
+    return bool(titles) and not any(map(label_rank, titles))
 
 
 def _first_cells(file: Path) -> set[str]:

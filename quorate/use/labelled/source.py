@@ -36,6 +36,7 @@ from quorate.discovery.check.trial import Trial, read, read_with_groups
 from quorate.discovery.check.unused_tables import check_unused_logs, table_findings, unused_tables_nearby
 from quorate.discovery.decision import Decision, DoubtfulReading, check_unread_tables, decide
 from quorate.discovery.options import Option, Question
+from quorate.discovery.propose.class_answers import class_answers
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.groups import with_named_groups
 from quorate.discovery.propose.search import best_reading
@@ -207,8 +208,8 @@ def _discovered(
     try:
         decision = _chosen(source, choices, cache)
         _check_unread_tables(decision, known)
-    except DataError:
-        if single := _of_one_class(source, choices, known):
+    except DataError as error:
+        if not _is_about_rows(error) and (single := _of_one_class(source, choices, known)):
             return single
         raise
     trial = decision.trial
@@ -221,6 +222,12 @@ def _discovered(
     ]
     doubts = [doubt.line(has_options=True) for doubt in trial.doubts if doubt.kind in MISREADINGS]
     return Labelled(trial.images, trial.data, notes=(*unused, *findings, *doubts))
+
+
+def _is_about_rows(error: DataError) -> bool:
+    """Whether it asks if some rows of a table take their labels back, which no folder can answer."""
+    names = (name for option, _ in error.answers for name in option.keep) if isinstance(error, Question) else ()
+    return any("=" in name or name in ("hidden", "struck") for name in names)
 
 
 def _for_objective(
@@ -295,6 +302,15 @@ def _has_unread_labels(images: Images, data: Data, files: Files, known: Sequence
     return False
 
 
+def _check_other_classes(label: str, files: Files, known: Sequence[str]) -> None:
+    """Raise Question if a column of labels has a model's classes besides that of the folder, even the same for all."""
+    titled = [own for own in files.columns if label_rank(own.title) and not own.source.table.startswith("../")]
+    if columns := [own for own in titled if set(model_names(own.counts, known).values()) - {label}]:
+        of_folder = Option(exclude=tuple(dict.fromkeys(own.source.table for own in columns))), "the class of the folder"
+        doubt = f"{files.source}: a folder has the name {label!r}, but {columns[0].table.name} has other labels"
+        raise Question(doubt, [*class_answers(columns), of_folder])
+
+
 def _for_testing(reading: Reading, data: Data, images: Images) -> Trial:
     """The trial in which all images are test images, because nothing is trained."""
     everybody = Owner("all", images, all_for_testing(len(images)))
@@ -336,6 +352,7 @@ def _of_one_class(source: Path, choices: Choices, known: Sequence[str]) -> Label
     images, data = _with_named_groups(with_patients(images), files)
     if _has_unread_labels(images, data, files, known):
         return None
+    _check_other_classes(listed[0].label, files, known)
     taken = f"all images are taken as {listed[0].label!r}, because a folder on their path has that name"
     return Labelled(images, data, notes=(*map(Finding.line, table_findings(recipe_of(data) or Recipe(), files)), taken))
 
