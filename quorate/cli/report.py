@@ -84,7 +84,12 @@ def report(
 
 def _is_last(catalog: RunCatalog, name: str, version: int) -> bool:
     """Whether the report on the whole run is about this version. A site has only that report."""
-    return bool(_only_at_site(catalog, name)) or catalog.summary(name).version == version
+    own = _only_at_site(catalog, name)
+    if own and own[0]["version"] != version:
+        raise ConfigError(
+            f"this site reports only on version {own[0]['version']} of {name}", hint="leave out the version"
+        )
+    return bool(own) or catalog.summary(name).version == version
 
 
 def _to_tensorboard(catalog: RunCatalog, name: str, folder: Path) -> None:

@@ -265,6 +265,13 @@ def test_split_lists_of_other_folders_are_asked_about_and_stop_a_new_run():
     assert "other_study/x0.png" in str(error)
 
 
+def test_a_begun_run_at_noise_keeps_the_parts_of_such_lists():
+    write_lists("other_study/x{i}.png")
+    named = found_unasked("data", "--match", "name")
+    with skipping_errors():
+        assert read_data("folder", **named.params | {"match": None}).parts == named.images.parts
+
+
 def three_questions():
     photos("data/scans/x{i}.png", i=NUMBERS)
     rows = (f"old/x{i}.png,{PETS[i % 2] if i > 1 else 'unknown'},{'done' if i < 18 else 'rejected'}" for i in NUMBERS)
@@ -308,9 +315,8 @@ def with_remarks(title, usual, odd, other=None):
         ("review", "", "mauvais", "ok"),
         ("second look", "correct", "mismatch", None),
         ("is_mislabeled", "False", "True", None),
-        ("Bemerkung", "", "falsch beschriftet", "Lineal"),
+        ("Bemerkung", "", "2 falsch beschriftet", "linkes Auge"),
         ("nota", "", "2 no es la especie indicada", None),
-        ("extra", "", "not a cat", "Anna Meyer"),
         ("qc", "", "Poor Quality", "Dr. Smith"),
         ("review", "", "No. Dog", "Prof. Smith"),
     ],
@@ -353,6 +359,7 @@ def test_an_experiment_without_an_answer_reads_such_rows_and_warns():
         ("review", "", "Dr. Smith"),
         ("review", "", "J. R. Müller"),
         ("Befunder", "", "Anna de Vries"),
+        ("note", "", "left eye"),
     ],
 )
 def test_columns_that_describe_the_images_are_not_asked_about(title, usual, odd):

@@ -262,7 +262,7 @@ def _is_objection(cell: str, titles: Collection[str]) -> bool:
 def _exceptions(title: str, counts: Counter[str], labels: Sequence[str]) -> set[str]:
     """Return the unusual cells of a column whose cells are mostly empty or the same, if they may be verdicts.
 
-    In any language, that is a terse phrase among empty cells, or a phrase with the title of the labels. A single word
+    In any language, that is a numbered phrase among empty cells, or one with the title of the labels. Any other cell
     may be a fact about the image, so the title or the usual cell must show that somebody has checked the rows.
     """
     usual, count = next(iter(counts.most_common(1)), ("", 0))
@@ -278,24 +278,13 @@ def _exceptions(title: str, counts: Counter[str], labels: Sequence[str]) -> set[
         return {cell for cell in verdicts if not SIGNATURE.fullmatch(cell)}
     phrases = set(filter(_is_phrase, verdicts))
     of_labels = {cell for cell in phrases if any(f" {_words(own)} " in f" {_words(cell)} " for own in labels)}
-    return of_labels if usual else of_labels | {cell for cell in phrases if _is_terse(cell) and not _is_name(cell)}
+    return of_labels if usual else of_labels | {cell for cell in phrases if cell[0].isdecimal()}
 
 
 def _is_phrase(cell: str) -> bool:
     """Whether a cell has a few words, and not just one with a number, a unit or a letter, as `1 early` has."""
     words = [word for word in cell.split() if re.search(r"[^\W\d_]{3}", word)]
     return 1 < len(words) <= LONGEST_REMARK and not has_folders(cell)
-
-
-def _is_terse(phrase: str) -> bool:
-    """Whether a phrase is like an entry of a reviewer's list: it is numbered, or has up to three words."""
-    return phrase[0].isdecimal() or len(phrase.split()) <= 3
-
-
-def _is_name(cell: str) -> bool:
-    """Whether a phrase is written like the name of a person, a place or a device: `Anna de Vries`."""
-    words = cell.split()
-    return words[0][0].isupper() and words[-1][0].isupper() and not cell.isupper()
 
 
 def _follows_labels(rows: Sequence[TableRow], values: Sequence[object], labels: Sequence[str]) -> bool:

@@ -175,7 +175,7 @@ class JoinedTable:
             foreign += [row for key in missing for row in rows[key]]
             has_paths |= any(found.values())
         if is_skipping():  # a warning would stop the run
-            self._count_as_damaged(foreign)
+            self._count_as_damaged(foreign if self._kind == "side" else ())  # a list gives no label and no patient
             return
         may_be_missing = has_paths and self._kind == "side"  # a split list has no entry that could say so
         if foreign and (unsure := self._about_names(foreign, has_paths=may_be_missing)):
