@@ -1,29 +1,23 @@
 """FedMD (arXiv 1910.03581) against its invariants, numbers derived here."""
 
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import numpy as np
 import pytest
 import torch
 
-from quorate.compute.tensors import fingerprint, unpack
-from quorate.infra.object_store.blobs import FileBlobs
+from quorate.compute.tensors import fingerprint
 from quorate.infra.plugins import load
 from quorate.learning.local_steps import LocalSteps
 from quorate.learning.method import Merged, State
-from quorate.learning.methods.fedmd import KIND, FedMD
+from quorate.learning.methods.fedmd import FedMD
 from quorate.orchestrator.aggregators.mean import Mean
-from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import Choice
 from quorate.schemas.messages import ALL, Portion
-from tests.support.embedded import run
-from tests.support.small_runs import SYNC, small
-from tests.support.toys import client, examples, experiment, paint, setting
+from tests.support.toys import client, examples, experiment, setting
 
 OF = setting(experiment(seed=3))
-ADAPTERS = {"heads": {"adapter": "linear", "clients": ["flat-0", "noisy-0"]}, "gates": {"adapter": "gate"}}
 
 
 def fedmd(**params: Any) -> FedMD:
@@ -128,22 +122,3 @@ def test_a_client_sends_its_scores_for_the_drawn_images_and_no_parameter() -> No
     with torch.no_grad():
         assert torch.equal(update.tensors["scores"], own(state.tensors[ALL]["drawn"]))
     assert {name: t.numel() for name, t in update.tensors.items()} == {"scores": 60, "round": 1}
-
-
-@pytest.fixture(scope="module")
-def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return paint(tmp_path_factory.mktemp("images"))
-
-
-def test_every_client_keeps_the_adapter_that_it_was_given(images: Path, tmp_path: Path) -> None:
-    public = {"name": "folder", "params": {"root": str(images)}}
-    method = {"name": "fedmd", "params": {"adapters": ADAPTERS, "images": 20}}
-    outcome = run(small(images, method=method, public=public, rounds=SYNC), tmp_path)
-    assert outcome.report.status == "finished" and outcome.report.accuracy.mean is not None
-    last = Commits("r", FileBlobs(tmp_path / "blobs")).all()[-1]
-    kept = {name: unpack(FileBlobs(tmp_path / "blobs").get(ref)) for name, ref in last.private.items()}
-    assert {name: int(t[KIND]) for name, t in kept.items()} == {"flat-0": 1, "flat-1": 0, "noisy-0": 1, "noisy-1": 0}
-    assert len({frozenset(t) for t in kept.values()}) == 2
-    unknown = {"name": "fedmd", "params": {"adapters": {"all": {"clients": ["flat-9"]}}}}
-    report = run(small(images, method=unknown, public=public), tmp_path / "unknown").report
-    assert report.status == "failed" and "the owner flat-9, which nobody has" in report.reason

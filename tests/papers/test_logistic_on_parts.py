@@ -44,11 +44,11 @@ def setting(statistics=STATISTICS):
     return replace(toys.setting(classes=CLASSES), statistics=statistics)
 
 
-def federated(train, val, versions=20, is_away=lambda owner, version: False, **params):
-    """The tensors after a run of four owners, who each have a stretch of the images sorted by class."""
+def federated(train, val, versions=20, is_away=lambda owner, version: False, owners=4, **params):
+    """The tensors after a run of some owners, who each have a stretch of the images sorted by class."""
     method, agreed = Logistic(Logistic.Params(**params)), setting(STATISTICS if train.x.shape[1] > DIM else ())
     state, private = method.init(agreed), {}
-    shares = [[Examples(e.x[i], e.y[i]) for i in e.y.argsort(stable=True).tensor_split(4)] for e in (train, val)]
+    shares = [[Examples(e.x[i], e.y[i]) for i in e.y.argsort(stable=True).tensor_split(owners)] for e in (train, val)]
     for version in range(versions):
         total = {}
         for owner, (own, own_val) in enumerate(zip(*shares, strict=True)):
@@ -81,7 +81,7 @@ def pooled(train, test, penalty):
 @pytest.mark.parametrize("images", [60, 1500], ids=["fewer images than features", "many more"])
 def test_moments_within_each_part_lead_to_the_regression_on_the_whole_feature(images):
     train, test = drawn(images, 2), drawn(500, 3)
-    found = probabilities(federated(train, drawn(200, 9), versions=80, **ONE), test.x, **ONE)
+    found = probabilities(federated(train, drawn(200, 9), versions=80, owners=2, **ONE), test.x, **ONE)
     assert (found - pooled(train, test, 0.3)).abs().max() < 0.02
 
 

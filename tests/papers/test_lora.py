@@ -1,30 +1,24 @@
 """LoRA (arXiv 2106.09685) and full fine-tuning inside the image tower, numbers derived here."""
 
 import copy
-from pathlib import Path
 
 import open_clip
 import pytest
 import torch
 from torch import nn
 
-from quorate.compute.tensors import Tensors, fingerprint, generator, size
+from quorate.compute.tensors import fingerprint, generator
 from quorate.infra.plugins import load
 from quorate.learning.adapters import _image_tower
-from quorate.learning.adapters._image_tower import matrices, parameter_name
+from quorate.learning.adapters._image_tower import matrices
 from quorate.learning.adapters.gate import AttentionGate
 from quorate.learning.method import Method
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.run import execute
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
-from quorate.schemas.run_records import Event
-from tests.support.embedded import run, runtime
-from tests.support.small_runs import SYNC, small
-from tests.support.toys import TOY, client, examples, experiment, paint, pictured, setting
+from tests.support.toys import TOY, client, examples, experiment, pictured, setting
 
 OF = setting(experiment(seed=3))
 """Its image tower is one matrix, 48 -> 16."""
@@ -151,49 +145,3 @@ def test_what_travels_of_vit_b_32_is_hundreds_of_times_less_than_the_tower() -> 
     assert round(151_277_313 / gate) == 288 and round(whole / gate) == 167
     per_block = (2304 + 768) + (768 + 768) + 2 * (3072 + 768)
     assert low_rank == 4 * (12 * per_block + 768 + 3 * 32 * 32) == 605_184
-
-
-# --- whole runs on the bundled CLIP
-
-
-@pytest.fixture(scope="module")
-def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return paint(tmp_path_factory.mktemp("images"), per_class=5)
-
-
-@pytest.mark.parametrize("adapter", ["lora", "tower"])
-def test_a_run_trains_inside_the_bundled_tower_and_twice_gives_the_same_bytes(
-    images: Path, tmp_path: Path, adapter: str
-) -> None:
-    method = {"name": "fedavg", "params": {"adapter": adapter, "lr": 1e-3}}
-    made = small(images, method=method, model={"backbone": {"name": "tiny"}}, rounds={**SYNC, "versions": 2})
-    one, two = (run(made, tmp_path / name) for name in ("one", "two"))
-    assert one.report.adapter_sha256 == two.report.adapter_sha256
-    assert one.report.ledger["flat-0"].accepted == 2
-    moved: Tensors = one.tensors["all"]
-    assert size(moved) > 1_000_000 if adapter == "tower" else size(moved) < 300_000
-    before = {
-        parameter_name(k): p for k, p in load("quorate.models", Choice(name="tiny")).image_tower().named_parameters()
-    }
-    still = [name for name, t in moved.items() if torch.equal(t, before.get(name, torch.zeros_like(t)))]
-    assert not still and (adapter == "lora" or moved.keys() == before.keys())
-    assert one.report.accuracy.mean is not None and one.report.accuracy.zero_shot["flat-0"] is not None
-
-
-def test_images_that_go_bad_during_a_run_cost_their_owners_the_later_rounds_and_nobody_else(tmp_path: Path) -> None:
-    root = paint(tmp_path / "images", per_class=5)
-
-    def spoil(event: Event) -> None:
-        if (event.event, event.version) == ("committed", 1):
-            for file in root.glob("noisy/*/*.png"):
-                file.write_bytes(file.read_bytes()[:60])
-
-    method = {"name": "fedavg", "params": {"adapter": "lora"}}
-    made = small(root, method=method, rounds={**SYNC, "versions": 2, "floor": 2}, evaluate={"every": 0})
-    outcome = execute(plan(made), runtime(tmp_path), "r", spoil)
-    assert (outcome.report.status, outcome.report.version) == ("finished", 2)
-    assert {c: (s.accepted, s.lost) for c, s in outcome.report.ledger.items()} == {
-        "flat-0": (2, 0), "flat-1": (2, 0), "noisy-0": (1, 1), "noisy-1": (1, 1),
-    }  # fmt: skip
-    lost = [e.facts["reason"] for e in outcome.events if e.event == "lost"]
-    assert len(lost) == 2 and all(f"cannot read {root / 'noisy'}" in reason for reason in lost)

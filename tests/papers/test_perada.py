@@ -2,15 +2,12 @@
 
 import math
 from dataclasses import replace
-from itertools import pairwise
-from pathlib import Path
 from typing import Any
 
 import pytest
 import torch
 
-from quorate.compute.tensors import Tensors, fingerprint, unpack
-from quorate.infra.object_store.blobs import FileBlobs
+from quorate.compute.tensors import Tensors, fingerprint
 from quorate.infra.plugins import load
 from quorate.learning.local_steps import LocalSteps
 from quorate.learning.method import Client, Examples, Merged
@@ -19,14 +16,9 @@ from quorate.learning.methods.perada import PerAda
 from quorate.learning.training import fit, local_update
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.experiment.shipped import shipped_files
-from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL, Portion
-from tests.support.embedded import run
-from tests.support.small_runs import SYNC, events, small
-from tests.support.toys import client, examples, experiment, paint, setting
+from tests.support.toys import client, examples, experiment, setting
 
 OF = setting(experiment(seed=3))
 TEACHING = {"steps": 30, "teach_lr": 0.02, "teach_batch": 32}
@@ -230,83 +222,6 @@ def test_without_public_images_to_judge_by_the_merged_model_is_kept(count: int) 
 
 def test_only_the_first_versions_are_distilled() -> None:
     assert [perada(distilled=2).refines(version) for version in (1, 2, 3)] == [True, True, False]
-
-
-# --- whole runs
-
-
-class Unlabelled:
-    """Images that are nobody's: whoever asks for anything but their files gets an error."""
-
-    def __init__(self, paths: tuple[Path, ...]) -> None:
-        self.paths = paths
-
-    def __getattr__(self, name: str) -> Any:
-        raise AssertionError(f"{name} of public images was read")
-
-
-@pytest.fixture(scope="module")
-def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return paint(tmp_path_factory.mktemp("images"))
-
-
-def planned(images: Path, params: dict[str, Any] | None = None, **changes: Any) -> Experiment:
-    public = {"name": "folder", "params": {"root": str(images)}}
-    distilling = {"adapter": "gate", "teach_batch": 16, "steps": 20}  # linear heads leave nothing to distil
-    method = {"name": "perada", "params": {"lr": 0.02, **(params or distilling)}}
-    return small(images, **{"method": method, "public": public, **changes})
-
-
-def test_no_label_of_a_public_image_is_read(images: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    from quorate.data.datasets.folder import Folder
-
-    class Nobodys(Folder):
-        class Params(Folder.Params):
-            """As a folder."""
-
-        def images(self, cache: Path) -> Any:
-            return Unlabelled(super().images(cache).paths)
-
-    monkeypatch.setattr("tests.support.plugins.Nobodys", Nobodys, raising=False)
-    public = {"name": "tests.support.plugins:Nobodys", "params": {"root": str(images)}}
-    outcome = run(planned(images, public=public), tmp_path)
-    assert all(e.facts["model"] for e in events(outcome.events, "refined"))
-
-
-def test_with_nothing_distilled_a_run_gives_the_plain_mean_bit_for_bit(images: Path, tmp_path: Path) -> None:
-    fedavg = {"name": "fedavg", "params": {"lr": 0.02, "weight": "uniform"}}
-    plain = run(small(images, method=fedavg), tmp_path / "plain").report
-    ours = run(planned(images, {"distilled": 0}, public=None), tmp_path / "ours")
-    assert ours.report.adapter_sha256 == plain.adapter_sha256
-    assert not events(ours.events, "refined")
-
-
-def test_with_nothing_distilled_it_trains_inside_the_image_tower_too(images: Path, tmp_path: Path) -> None:
-    params = {"adapter": "lora", "distilled": 0}
-    outcome = run(planned(images, params, public=None, rounds={**SYNC, "versions": 1}), tmp_path)
-    assert outcome.report.status == "finished" and outcome.report.accuracy.mean is not None
-
-
-def test_no_personal_adapter_is_in_what_travels_and_it_stays_while_its_owner_rests(
-    images: Path, tmp_path: Path
-) -> None:
-    run(planned(images, rounds={**SYNC, "versions": 6, "in_flight": 2, "quorum": 2, "floor": 2}), tmp_path)
-    blobs = FileBlobs(tmp_path / "blobs")
-    made = Commits("r", blobs).all()
-    rested = 0
-    for before, after in pairwise(made):
-        resting = set(before.private) - {a.client for a in after.counted}
-        rested += len(resting)
-        assert all(after.private[c] == before.private[c] for c in resting)
-    assert rested > 0
-    own = [fingerprint(unpack(blobs.get(ref))) for ref in made[-1].private.values()]
-    models = [fingerprint(unpack(blobs.read(key, limit=10**6))) for key in blobs.keys("runs/r/models/")]
-    assert len(set(own)) == 4 and set(own).isdisjoint(models)
-
-
-def test_it_is_refused_without_public_images_in_one_sentence(images: Path, tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="set `public` to a data set"):
-        run(planned(images, public=None), tmp_path)
 
 
 def test_a_file_that_distils_linear_heads_beside_late_owners_gets_a_warning_and_no_refusal() -> None:

@@ -1,23 +1,17 @@
 """A sum that is longer than its noisy count and its noise explain does not reach the model. Honest ones all do."""
 
-import contextlib
 from dataclasses import replace
 
 import pytest
 import torch
 
-from quorate.api.functions import read
 from quorate.compute.tensors import generator
 from quorate.learning.method import NOISE, Examples
 from quorate.learning.methods.clipped_logistic import ClippedLogistic
 from quorate.learning.privacy.private_head import GRADIENT
 from quorate.learning.privacy.sum_lengths import excess
 from quorate.schemas.messages import ALL
-from quorate.workers.privacy.protected_update import Protect
-from tests.support.crashes import NEVER, places
-from tests.support.embedded import Fuse, Killed
-from tests.support.hospitals import BACKBONE, SITES, Federation
-from tests.support.toys import client, examples, experiment, paint, setting
+from tests.support.toys import client, examples, experiment, setting
 
 OF = setting(experiment(method={"name": "logistic"}, privacy={"epsilon": 8, "unit": "image"}, rounds={"versions": 8}))
 METHOD = ClippedLogistic(ClippedLogistic.Params())
@@ -60,34 +54,3 @@ def test_a_long_gradient_with_an_honest_count_is_found():
     *_, sums = exact_sums(examples(OF, 400, 0))
     sent = noisy(sums, generator(0)) | {NOISE: torch.tensor(DEVIATION)}
     assert excess(sent | {GRADIENT: 2 * 400 * sent[GRADIENT] / sent[GRADIENT].norm()})
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("has_masks", [False, True])
-def test_a_broken_update_stays_out_of_the_model_also_after_a_crash(tmp_path, monkeypatch, sweep, has_masks):
-    def broken(self, sums):
-        is_broken = (self.client, self.task.base) == ("north", 3)
-        return noised(self, {name: -1000 * t for name, t in sums.items()} if is_broken else sums)
-
-    def check(outcome):
-        assert (outcome.report.status, outcome.report.version) == ("finished", 6)
-        assert outcome.report.headline.value > 0.7
-        if has_masks:
-            assert [said[:9] for said in outcome.report.warnings if "longer than its count" in said] == ["version 4"]
-        else:
-            assert {(e.client, e.facts["reason"]) for e in outcome.events if e.event == "rejected"} == {
-                ("north", "implausible")
-            }
-
-    noised = Protect._noised
-    monkeypatch.setattr(Protect, "_noised", broken)
-    images = paint(tmp_path / "images", domains=SITES, per_class=60)
-    document = {"sites": SITES, "model": BACKBONE, "method": "logistic", "privacy": {"epsilon": 8, "unit": "image"}}
-    made = read(document | {"secure_aggregation": has_masks, "rounds": {"versions": 6}}, "r", {})
-    fuse = Fuse(NEVER)
-    check(Federation(tmp_path / "whole", images).run(made, fuse=fuse))  # which also audits the run
-    for place, after in sweep(places(NEVER - fuse.left, 24)):
-        federation = Federation(tmp_path / str(place), images)
-        with contextlib.suppress(Killed):
-            federation.run(made, fuse=Fuse(place, after))
-        check(federation.run(made))

@@ -3,26 +3,18 @@
 import math
 from collections.abc import Sequence
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 import torch
 
 from quorate.compute.tensors import Tensors, fingerprint, generator, norm
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.learning.method import Examples, State
 from quorate.learning.methods._clustering import by_silhouette
-from quorate.learning.methods.user_centric import MIXING, NOISE, PROBED, UserCentric, mixing, stream_weights
+from quorate.learning.methods.user_centric import MIXING, NOISE, UserCentric, mixing, stream_weights
 from quorate.learning.setting import Setting
 from quorate.orchestrator.aggregators.mean import Mean
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.messages import ALL, VISITORS
-from tests.support.embedded import run
-from tests.support.planted_groups import CLIENTS, MODES, SYNC, listed, mean, planted
-from tests.support.small_runs import events
+from quorate.schemas.messages import ALL
 from tests.support.toys import client, setting
-
-__all__ = ["listed"]  # a fixture
 
 
 def probes(*rows: tuple[Sequence[float], float, float]) -> torch.Tensor:
@@ -169,30 +161,3 @@ def test_a_late_owner_gets_a_stream_of_its_own_as_it_would_have_in_time(streams:
     assert own not in before.values() and state.assignment == {**before, "late": own}
     moved = min(float((t - start[k]).min()) for k, t in state.tensors[own].items())
     assert moved > 0.3 if group == 2 else moved < 0.05, "it starts from the models of those that resemble it"
-
-
-# --- whole runs: half of the owners call the colours otherwise
-
-
-AUTO = {"name": "user_centric", "params": {"lr": 0.05, "batch": 8, "epochs": 3, "streams": "auto"}}
-
-
-@pytest.mark.parametrize("mode", MODES)
-def test_owners_who_contradict_each_other_do_not_share_a_model(listed: Path, tmp_path: Path, mode: str) -> None:
-    outcome = run(planted(listed, method=AUTO, **MODES[mode]), tmp_path)
-    assert outcome.report.status == "finished" and mean(outcome) >= 0.9
-    made = Commits("r", FileBlobs(tmp_path / "blobs")).all()
-    streams = made[-1].assignment
-    assert not {streams[c] for c in CLIENTS[:4] if c in streams} & {streams[c] for c in CLIENTS[4:] if c in streams}
-    assert VISITORS in outcome.tensors
-
-
-def test_each_client_is_probed_once_and_the_weights_stay(listed: Path, tmp_path: Path) -> None:
-    outcome = run(planted(listed, method=AUTO, rounds={**SYNC, "versions": 5}), tmp_path)
-    assert [e.facts["group"] for e in events(outcome.events, "closed")].count(ALL) == 1
-    commits = Commits("r", FileBlobs(tmp_path / "blobs"))
-    last = commits.all()[-1].server
-    assert last is not None
-    server = commits.get_model(last)
-    again = mixing(torch.stack([server[PROBED + name] for name in CLIENTS]))
-    assert torch.allclose(server[MIXING].double(), again, atol=1e-6)

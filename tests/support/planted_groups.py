@@ -44,7 +44,7 @@ def planted(listed: Path, name: str = "licfl", **changes: Any) -> Experiment:
     training = {"lr": 0.05, "batch": 8, "epochs": 3}
     method = {"name": name, "params": training | ({"cohorts": 2} if name == "licfl" else {})}
     data = {"name": "csv", "params": {"file": str(listed)}}
-    whole = {"method": method, "data": data, "evaluate": {"every": 0, "final": True}, "sites": None, "seed": 3}
+    whole = {"method": method, "data": data, "evaluate": {"every": 0, "alone": False}, "sites": None, "seed": 3}
     return experiment(**{**whole, **changes})
 
 

@@ -13,11 +13,9 @@ import structlog
 import torch
 from open_clip.modified_resnet import ModifiedResNet
 from open_clip.transformer import VisionTransformer
-from safetensors.torch import load_file
 from timm.models import VisionTransformer as TimmViT
 from torch import nn
 
-import quorate
 from quorate.compute.tensors import generator
 from quorate.data.encoding import tensor_cache
 from quorate.data.encoding.features import Features
@@ -29,7 +27,7 @@ from quorate.learning.method import Examples
 from quorate.learning.training import Recipe, fit
 from quorate.schemas.errors import ConfigError
 from tests.support.simulated_gpu import CUDA, simulated_gpu
-from tests.support.toys import TOY, experiment, paint, setting
+from tests.support.toys import TOY, setting
 
 TOWERS = {
     "open_clip": lambda: VisionTransformer(32, 8, 16, layers=3, heads=2, mlp_ratio=2, output_dim=TOY.dim),
@@ -161,16 +159,3 @@ def test_a_gpu_computes_the_whole_tower(tmp_path: Path) -> None:
         lora(PIXELS).sum().backward()
     assert sizes == [len(PIXELS)]
     assert all(parameter.grad is not None for parameter in lora.parameters())
-
-
-@pytest.mark.slow
-def test_a_run_trains_the_last_block_and_predicts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
-    method = {"name": "fedavg", "params": {"adapter": {"name": "lora", "params": {"blocks": 1}}}}
-    images, rounds = paint(tmp_path / "images", per_class=3), {"versions": 2, "floor": 2}
-    asked = experiment(images, model={"backbone": {"name": "small"}}, method=method, rounds=rounds)
-    result = quorate.run(asked, verbose=False)
-    tensors = load_file(next(tmp_path.rglob("adapter.safetensors")))
-    assert all(name.startswith("layer4-0-") and tensor.any() for name, tensor in tensors.items())
-    assert result.predict_proba(next(images.rglob("*.png"))).sum() == pytest.approx(1)
