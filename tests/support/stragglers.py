@@ -135,6 +135,7 @@ class Trials:
         experiment = self._experiment(method, {"quorum": len(FOUR)} if south == "awaited" else {})
         folder.mkdir()
         sites = SitesAndPool(folder, self.root / "images", plugins=(BACKBONE,))
+        sites.cache = None if south in ("switched on", "encoding") else self.root / "cache"
         sites.seconds = dict.fromkeys(FOUR, FAST_S) | ({SOUTH: SLOW_S} if south in ("slow", "awaited") else {})
         sites.troubles = [TROUBLES[south]()] if south in TROUBLES else []
         for site in FOUR:

@@ -17,6 +17,9 @@ from tests.support.stragglers import FAST_S, LATEST_S, METHODS, OTHERS, SLOW_S, 
 WITH_ROUNDS = [name for name in names(METHODS) if (t := method_named(name).traits).trains and not t.pools]
 FAST_TIER = ("ridge",)
 EVERY_METHOD = [pytest.param(name, marks=[] if name in FAST_TIER else [pytest.mark.slow]) for name in WITH_ROUNDS]
+LIKE_FEDAVG = ("fedins", "fedlalr", "fedprox", "pfedmac", "promptfl", "tripleplay")
+"""They only average their owners' models, so the engine treats them alike. They meet a slow site all the same."""
+EVERY_KIND = [case for case in EVERY_METHOD if case.values[0] not in LIKE_FEDAVG]
 LONGEST_ROUND_S = SLOW_S / 4
 """Enough for a task of the others and a grace period."""
 
@@ -85,17 +88,25 @@ def assert_takes_in_a_late_site(run, method, south):
     assert_south_is_in_the_result(run, method, south)
 
 
+def seconds_allowed(run, method):
+    """Three quarters of the time of synchronous rounds. Their number is known, unless they end by a tolerance."""
+    rounds = run(method, "slow").experiment.rounds
+    if not rounds.tolerance:
+        return 0.75 * rounds.versions * SLOW_S
+    synchronous = run(method, "awaited")
+    converges_at_once = synchronous.outcome.report.version <= rounds.min_updates
+    return (1 if converges_at_once else 0.75) * synchronous.seconds
+
+
 @pytest.mark.parametrize("method", EVERY_METHOD)
 def test_the_others_go_on_beside_a_slow_site_which_still_contributes(method, run):
     ran = run(method, "slow")
     assert_waits_only_at_the_end(ran)
-    synchronous, rounds = run(method, "awaited"), ran.experiment.rounds
-    converges_at_once = rounds.tolerance and synchronous.outcome.report.version <= rounds.min_updates
-    assert ran.seconds <= (1 if converges_at_once else 0.75) * synchronous.seconds
+    assert ran.seconds <= seconds_allowed(run, method)
     assert_south_is_in_the_result(run, method, "slow")
 
 
-@pytest.mark.parametrize("method", EVERY_METHOD)
+@pytest.mark.parametrize("method", EVERY_KIND)
 def test_a_dead_site_costs_no_more_than_keeping_its_place(method, run):
     ran = run(method, "dead")
     assert_is_whole(ran)
@@ -104,7 +115,7 @@ def test_a_dead_site_costs_no_more_than_keeping_its_place(method, run):
     assert [absent.name for absent in ran.outcome.report.missing] == [SOUTH]
 
 
-@pytest.mark.parametrize("method", EVERY_METHOD)
+@pytest.mark.parametrize("method", EVERY_KIND)
 def test_a_site_that_has_encoded_after_round_1_contributes(method, run):
     assert_takes_in_a_late_site(run, method, "encoding")
 
