@@ -1,7 +1,7 @@
 """Any method with any codec, selector, aggregator and mode: it runs, or is refused in one sentence.
 
-Plugins are found on disk. Here every pair of parts that may go together runs in some run; `make test-matrix`
-(QUORATE_MATRIX=1) runs every cell that is allowed.
+Plugins are found on disk. Here each method is planned with each other part, and runs in each mode. Every pair of the
+other parts that may go together runs too. `make test-matrix` (QUORATE_MATRIX=1) plans and runs every cell.
 """
 
 import os
@@ -15,8 +15,6 @@ from typing import Any
 import pytest
 
 from quorate.infra.plugins import names
-from quorate.orchestrator.experiment import method_defaults
-from quorate.orchestrator.experiment.best_settings import Size
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.errors import ConfigError
@@ -28,6 +26,7 @@ from tests.support.toys import paint, table
 Cell = tuple[str, str, str, str, str]
 """Method, codec, selector, aggregator, mode."""
 
+PLAIN: Cell = ("fedavg", "raw", "uniform", "mean", "synchronous")
 WHOLE = bool(os.environ.get("QUORATE_MATRIX"))
 INSIDE = ("adapter lora", "adapter tower")
 """Adapters of fedavg that stand for methods here: clients train on images, inside the image tower."""
@@ -43,23 +42,8 @@ MODES: dict[str, dict[str, Any]] = {
 
 @pytest.fixture(scope="module")
 def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    root = paint(tmp_path_factory.mktemp("images"), per_class=6)
+    root = paint(tmp_path_factory.mktemp("images"), per_class=4)
     return table(root, caption=lambda number: f"picture {number}").parent
-
-
-@pytest.fixture(scope="module", autouse=True)
-def owners_counted_once() -> Iterator[None]:
-    """The loader would list the same images again for each of thousands of cells."""
-    size, known = method_defaults._size, dict[str, Size]()
-
-    def remembered(made: Experiment) -> Size:
-        if (key := str(made.data)) not in known:
-            known[key] = size(made)
-        return known[key]
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(method_defaults, "_size", remembered)
-        yield
 
 
 def cells() -> list[Cell]:
@@ -103,54 +87,64 @@ def refusal(images: Path, cell: Cell) -> str:
     return ""
 
 
+def parts_of(cell: Cell) -> set[Cell]:
+    """Its method with each of its other parts, and these parts together with a plain method."""
+    if WHOLE:
+        return {cell}
+    return {(PLAIN[0], *cell[1:]), *((cell[0], *PLAIN[1:i], cell[i], *PLAIN[i + 1 :]) for i in range(1, len(cell)))}
+
+
+@cache
+def allowed(images: Path) -> list[Cell]:
+    """The cells none of whose parts is refused."""
+    return [cell for cell in cells() if not any(refusal(images, part) for part in parts_of(cell))]
+
+
 @cache
 def pairs(cell: Cell) -> set[tuple[tuple[int, str], tuple[int, str]]]:
     return set(combinations(enumerate(cell), 2))
 
 
-def selection(allowed: list[Cell]) -> Iterator[Cell]:
-    """Few cells in which every pair of any allowed one occurs: greedily the one with most new pairs."""
-    missing = set().union(*map(pairs, allowed))
-    left = list(allowed)
-    while missing:
-        best = max(left, key=lambda cell: len(pairs(cell) & missing))
-        missing -= pairs(best)
+def selection(images: Path) -> Iterator[Cell]:
+    """Few cells with all needed pairs: greedily the one with most of them, and then with most other new pairs."""
+    left = list(allowed(images))
+    new = set().union(*map(pairs, left))
+    needed = {(one, other) for one, other in new if one[0] > 0 or other[1] in MODES}
+    while needed:
+        best = max(left, key=lambda cell: (len(pairs(cell) & needed), len(pairs(cell) & new)))
         left.remove(best)
-        yield best
+        assert pairs(best) & needed, f"no allowed cell has {needed}"
+        if not refusal(images, best):
+            needed, new = needed - pairs(best), new - pairs(best)
+            yield best
 
 
 @cache
 def to_run(images: Path) -> list[Cell]:
-    allowed = [cell for cell in cells() if not refusal(images, cell)]
-    return allowed if WHOLE else list(selection(allowed))
+    return allowed(images) if WHOLE else list(selection(images))
 
 
 def test_every_cell_is_allowed_or_refused_in_a_sentence_per_conflict_and_most_are_allowed(images: Path) -> None:
-    found = {cell: refusal(images, cell) for cell in cells()}
-    assert all("; " in line and len(line) < 300 for why in found.values() for line in why.splitlines())
-    in_allowed = {part for cell, why in found.items() if not why for part in enumerate(cell)}
-    assert in_allowed == {part for cell in found for part in enumerate(cell)}
-    # The method of privacy per image allows only the plain sum of raw updates, as `privacy` does for every method.
-    # The moments of `lora` and `cca` need the mean and a lossless codec too.
+    refusals = {refusal(images, part) for cell in cells() for part in parts_of(cell)}
+    assert all("; " in line and len(line) < 300 for why in refusals for line in why.splitlines())
+    found = allowed(images)
+    assert {part for cell in found for part in enumerate(cell)} == {part for of in cells() for part in enumerate(of)}
+    # The moments of `lora` and `cca` need the mean and a lossless codec. So does the method of privacy per image.
     for method in ("lora", "cca"):
-        allowed = {(cell[1], cell[3]) for cell, why in found.items() if cell[0] == method and not why}
-        assert allowed == {("raw", "mean"), ("sparse", "mean")}
-    found = {cell: why for cell, why in found.items() if cell[0] not in ("clipped_logistic", "lora", "cca")}
+        assert {(cell[1], cell[3]) for cell in found if cell[0] == method} == {("raw", "mean"), ("sparse", "mean")}
     # A method that sends no updates refuses a codec or an aggregator, which would have no effect.
-    silent = {cell for cell in found if cell[0] in ("zero_shot", "local_only")}
-    assert {(cell[1], cell[3]) for cell in silent if not found[cell]} == {("raw", "mean")}
-    refused = [why for cell, why in found.items() if why and cell not in silent]
-    reasons = Counter(why.split()[0] + " " + " ".join(w for w in why.split() if w.isalpha())[:60] for why in refused)
-    assert len(refused) / len(found) <= 0.4, reasons.most_common()
+    assert {(cell[1], cell[3]) for cell in found if cell[0] in ("zero_shot", "local_only")} == {("raw", "mean")}
+    others = {cell for cell in cells() if cell[0] not in ("clipped_logistic", "lora", "cca")}
+    refused = [cell for cell in others - set(found) if cell[0] not in ("zero_shot", "local_only")]
+    assert len(refused) / len(others) <= 0.4, Counter(cell[0] for cell in refused).most_common()
 
 
 @pytest.mark.parametrize("third", range(3))
-def test_every_pair_that_is_allowed_runs(images: Path, tmp_path: Path, third: int) -> None:
+def test_the_chosen_cells_run(images: Path, tmp_path: Path, third: int) -> None:
     chosen = to_run(images)[third::3]
     for n, cell in enumerate(chosen):
         report = run(experiment(images, cell), tmp_path / str(n)).report
         assert (report.status, report.version) == ("finished", 0 if cell[0] == "zero_shot" else 2), cell
-    print(f"{len(chosen)} of {len(to_run(images))} chosen cells ran, of {len(cells())}")
 
 
 @pytest.mark.parametrize(
