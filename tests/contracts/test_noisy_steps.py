@@ -109,28 +109,24 @@ def test_with_the_same_noisy_sums_other_images_give_the_same_updates(case: tuple
     assert norm(ours[-1][1].tensors) > 0
 
 
-def test_a_task_spends_at_most_its_cost(case: tuple[Method, Setting]) -> None:
-    method, of = case
-    with releases() as found:
-        versions(method, owner(of, 12, seed=1))
-    assert 0 < sum(release.deviation**-2 for release in found) <= TASKS / NOISE**2
-
-
 def _distance(a: Release, b: Release) -> float:
     return norm({name: t - b.exact[name] for name, t in a.exact.items()})
 
 
-@pytest.mark.parametrize("stretch", [1.0, 1e4])
-def test_a_patient_moves_no_release_by_more_than_one(case: tuple[Method, Setting], stretch: float) -> None:
+def test_a_task_spends_at_most_its_cost_and_a_patient_moves_no_release_by_more_than_one(
+    case: tuple[Method, Setting],
+) -> None:
     """The patient has copies of one image, and a huge, an infinite and an undefined one. The model may be huge too."""
     method, of = case
     others = owner(of, 12, seed=1)
-    state = versions(method, others)[-1][0]
-    state = replace(state, tensors={g: {k: t * stretch for k, t in m.items()} for g, m in state.tensors.items()})
+    with releases() as spent:
+        state = versions(method, others)[-1][0]
+    assert 0 < sum(release.deviation**-2 for release in spent) <= TASKS / NOISE**2
+    huge = replace(state, tensors={g: {k: t * 1e4 for k, t in m.items()} for g, m in state.tensors.items()})
     x = -others.train.x[:1] * torch.tensor([1.0] * 6 + [1e30, math.inf, math.nan])[:, None]
     more = Examples(torch.cat([x, others.train.x]), torch.cat([others.train.y[[0] * len(x)], others.train.y]))
     groups = torch.cat([torch.zeros(len(x), dtype=torch.int64), 1 + others.groups])
-    for incoming, base in ((method.init(of), 0), (state, TASKS - 1)):
+    for incoming, base in ((method.init(of), 0), (state, TASKS - 1), (huge, TASKS - 1)):
         with releases() as without:
             train(method, incoming, others, base)
         with releases(without) as found:

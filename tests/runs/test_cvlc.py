@@ -22,7 +22,7 @@ MODES: dict[str, dict[str, Any]] = {
 
 @pytest.fixture(scope="module")
 def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return paint(tmp_path_factory.mktemp("images"))
+    return paint(tmp_path_factory.mktemp("images"), per_class=4)
 
 
 def within(images: Path, mode: str, codec: dict[str, Any] | None = None) -> Experiment:

@@ -47,7 +47,8 @@ def asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
     data = {"name": "folder", "params": {"root": str(paint(tmp_path / "images"))}, "partition": "by_domain"}
     rounds = {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2}
-    return {"name": "card", "data": data, "model": "tiny", "method": "logistic", "rounds": rounds}
+    evaluate = {"alone": False, "personal": False}
+    return {"name": "card", "data": data, "model": "tiny", "method": "logistic", "rounds": rounds, "evaluate": evaluate}
 
 
 @pytest.mark.parametrize("call", ["conv2d", "scaled_dot_product_attention", "linear", "grad", "cholesky_solve"])

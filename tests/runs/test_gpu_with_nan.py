@@ -24,9 +24,10 @@ def spoiling(call: str, factor: float = torch.nan) -> Defect:
 @pytest.mark.parametrize("call", ["conv2d", "embedding", "exp"], ids=["images", "texts", "scale"])
 def test_a_run_goes_on_with_the_cpu_and_has_its_result(call, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    params = {"root": str(paint(tmp_path / "images")), "on_unreadable": "skip"}
+    params = {"root": str(paint(tmp_path / "images", per_class=5)), "on_unreadable": "skip"}
     data = {"name": "folder", "params": params, "partition": "by_domain"}
     asked = {"name": "card", "data": data, "model": "tiny", "method": "logistic", "rounds": {"versions": 1}}
+    asked["evaluate"] = {"alone": False, "personal": False}
 
     def accuracies(cache):
         monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / cache))

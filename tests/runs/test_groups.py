@@ -23,7 +23,7 @@ FEDBUFF = {"versions": 14, "in_flight": 4, "quorum": 2, "floor": 1, "refill": "a
 
 @pytest.fixture(scope="module")
 def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return paint(tmp_path_factory.mktemp("images"))
+    return paint(tmp_path_factory.mktemp("images"), per_class=4)
 
 
 def halves(images: Path, *, right: tuple[str, ...] = RIGHT, moves: dict[int, str] | None = None, joined: int = 0,

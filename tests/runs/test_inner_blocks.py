@@ -30,7 +30,7 @@ from quorate.use.export import bundle
 from tests.support.crashes import assert_survives_crashes
 from tests.support.export_formats import assert_export_as_recorded
 from tests.support.site_federation import command
-from tests.support.small_runs import SYNC, small
+from tests.support.small_runs import JOINT_ONLY, SYNC, small
 from tests.support.stripes import files, folder, model, run, share_right
 
 __all__ = ["folder"]
@@ -88,7 +88,7 @@ def test_the_run_names_the_textures_that_visitors_cannot_tell_apart(wide):
 
 @pytest.mark.slow
 def test_with_folds_the_model_for_visitors_is_checked_on_images_that_it_has_not_learned():
-    brief = {"use_all_labels": True, "rounds": EQUAL_STEPS, "evaluate": {"alone": False}}
+    brief = {"use_all_labels": True, "rounds": EQUAL_STEPS, "evaluate": JOINT_ONLY}
     wide, narrow = (run(model=model(inner_blocks), **brief).details for inner_blocks in (True, False))
     found = {name: own.visitors / own.images for name, own in wide.visitors.classes.items()}
     assert found == {c.name: c.recall for c in narrow.classes}
@@ -117,15 +117,17 @@ def test_the_lease_is_kept_while_a_large_merge_runs(monkeypatch):
     monkeypatch.setattr(lease, "LARGE_BYTES", 1000)
     monkeypatch.setattr(lease.Lease, "_save", lambda self: (save(self), renewed.set()))
     monkeypatch.setattr(Logistic, "merge", waiting)
-    assert run(rounds={"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2}, evaluate={}).details.version == 1
+    assert (
+        run(rounds={"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2}, evaluate=JOINT_ONLY).details.version == 1
+    )
 
 
 def test_another_method_takes_the_embedding_from_the_same_cache(wide):
     plain = {"standardise": False}
-    other = run(method="fedavg", evaluate={}, model=model(inner_blocks=False) | plain)
+    other = run(method="fedavg", evaluate=JOINT_ONLY, model=model(inner_blocks=False) | plain)
     assert other.details.encodes == 0
     with pytest.raises(ConfigError, match=r"model\.inner_blocks is true, but method fedavg"):
-        run(method="fedavg", evaluate={}, model=model() | plain)
+        run(method="fedavg", evaluate=JOINT_ONLY, model=model() | plain)
 
 
 def test_whatever_needs_only_the_embedding_finds_it_in_the_cache_with_the_same_bits(narrow, tmp_path, monkeypatch):
@@ -133,7 +135,7 @@ def test_whatever_needs_only_the_embedding_finds_it_in_the_cache_with_the_same_b
     alone = Features(clip, tmp_path / "alone").images(paths)
     assert alone.encodes and len(list(tmp_path.glob("alone/features/*.sqlite"))) == 1
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path))
-    briefly = {"rounds": {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2}, "evaluate": {}}
+    briefly = {"rounds": {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2}, "evaluate": JOINT_ONLY}
     first = run(**briefly)
     monkeypatch.setattr(OpenClip, "_encode_images", lambda *_: pytest.fail("an image is encoded again"))
     features = Features(clip, tmp_path)
@@ -150,13 +152,14 @@ def test_the_model_for_visitors_is_not_promised_a_flag_by_a_new_run(wide):
 
 
 def test_masks_give_the_same_model():
-    changes = {"rounds": EQUAL_STEPS, "use_all_labels": False}  # with masks, two owners have no folds
+    changes = {"rounds": EQUAL_STEPS, "evaluate": JOINT_ONLY}
+    changes["use_all_labels"] = False  # with masks, two owners have no folds
     plain, masked = run(**changes), run(secure_aggregation=True, **changes)
     np.testing.assert_allclose(masked.predict_proba(files("flat")), plain.predict_proba(files("flat")), atol=1e-3)
 
 
 def test_a_run_starts_from_a_model_with_or_without_statistics(wide, narrow):
-    at_once = {"rounds": {"versions": 0, "in_flight": 2, "quorum": 2, "floor": 2}, "evaluate": {}}
+    at_once = {"rounds": {"versions": 0, "in_flight": 2, "quorum": 2, "floor": 2}, "evaluate": JOINT_ONLY}
     unset = {"backbone": model()["backbone"]}
     cases = (wide, model(), wide), (wide, unset, wide), (narrow, model(), narrow), (wide, model(False), narrow)
     for earlier, section, expected in cases:
@@ -178,7 +181,7 @@ def test_a_run_that_is_killed_resumes_to_the_same_result(tmp_path, sweep):
 
 def test_a_tower_without_such_blocks_uses_its_embedding_and_says_so():
     assert inner_blocks(Small(Small.Params())) == InnerBlocks()
-    result = run(model={"backbone": "tiny", "inner_blocks": True}, evaluate={})
+    result = run(model={"backbone": "tiny", "inner_blocks": True}, evaluate=JOINT_ONLY)
     assert any("model.inner_blocks has no effect" in warning for warning in result.details.warnings)
     assert not read_adapter(result.adapter_file).facts.inner_blocks
 
@@ -239,7 +242,7 @@ NARROW_GATE = {"name": "fedclip", "params": {"preset": "narrow"}}
 
 def gate_run(versions=4, inner_blocks=True, **changes):
     rounds = {"versions": versions, "in_flight": 2, "quorum": 2, "floor": 2}
-    settings = {"method": NARROW_GATE, "use_all_labels": True, "rounds": rounds, "evaluate": {"alone": False}}
+    settings = {"method": NARROW_GATE, "use_all_labels": True, "rounds": rounds, "evaluate": JOINT_ONLY}
     return run(model=model(inner_blocks, "vit-for-gates"), **settings | changes)
 
 

@@ -62,7 +62,7 @@ CASES: dict[str, dict[str, Any]] = {
 
 @pytest.mark.parametrize("case", CASES)
 def test_killed_and_gone_on_a_run_has_all_that_it_had(tmp_path: Path, case: str, sweep: Sweep) -> None:
-    made = small(paint(tmp_path / "images"), **CASES[case])
+    made = small(paint(tmp_path / "images", per_class=4), **CASES[case])
     assert_survives_crashes(made, tmp_path, sweep, 6)
 
 
@@ -93,7 +93,7 @@ def _left_on_redis(state: Path) -> None:
 def test_a_run_whose_stream_is_lost_goes_on_from_its_last_commit_and_ends_the_same(
     tmp_path: Path, mode: str, lose: Callable[[Path], None], sweep: Sweep
 ) -> None:
-    made = small(paint(tmp_path / "images"), **MODES[mode])  # type: ignore[arg-type]
+    made = small(paint(tmp_path / "images", per_class=4), **MODES[mode])  # type: ignore[arg-type]
     undisturbed, count = counted_run(made, tmp_path / "undisturbed")
     lost, points = 0, sweep(places(count, 8))
     for place, after in points:
@@ -110,7 +110,7 @@ def test_a_run_whose_stream_is_lost_goes_on_from_its_last_commit_and_ends_the_sa
 def test_updates_beyond_the_memory_are_read_again_and_make_the_same_bytes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    made = small(paint(tmp_path / "images"), **MODES["fedasync"])  # type: ignore[arg-type]
+    made = small(paint(tmp_path / "images", per_class=4), **MODES["fedasync"])  # type: ignore[arg-type]
     kept = facts(run(made, tmp_path / "kept"))
     monkeypatch.setattr(admission, "BUDGET", 0)
     assert facts(run(made, tmp_path / "read again")) == kept

@@ -21,7 +21,7 @@ from tests.support.small_runs import QUORUM, SLOW
 TWO = FINDINGS[:2]
 ONE_RECORDS_STARS = {"north": FINDINGS, "south": TWO, "west": TWO}
 ALL_RECORD = dict.fromkeys(("north", "south"), FINDINGS)
-QUICK = {"evaluate": {"alone": False}}
+QUICK = {"evaluate": {"alone": False, "every": 0}}
 MASKS = QUICK | {"secure_aggregation": True}
 WEAK_AND_RARE = {"count": 200, "shares": (0.4, 0.1, 0.1), "contrast": 10}
 
@@ -60,7 +60,7 @@ def test_owners_who_do_not_record_a_finding_do_not_erase_it(method):
 
 def test_the_counts_and_the_auc_at_sites_cover_only_the_known_labels(tmp_path):
     hospitals = Hospitals(tmp_path, ONE_RECORDS_STARS)
-    report = hospitals.run().report
+    report = hospitals.run(**QUICK).report
     everyone = np.concatenate(list(hospitals.truth.values())).sum(axis=0)
     assert [c.images for c in report.classes] == [*everyone[:2], hospitals.truth["north"][:, 2].sum()]
     assert [label.unknown for label in report.ranking.labels] == [0, 0, 120] and not report.warnings
@@ -70,7 +70,8 @@ def test_the_counts_and_the_auc_at_sites_cover_only_the_known_labels(tmp_path):
 
 @pytest.mark.slow
 def test_thresholds_find_rare_labels_and_their_scores_hold_on_new_images():
-    result = quorate.run(simulation(dict.fromkeys("abc", FINDINGS), **WEAK_AND_RARE), verbose=False)
+    asked = simulation(dict.fromkeys("abc", FINDINGS), **WEAK_AND_RARE)
+    result = quorate.run(asked, evaluate={"every": 0}, verbose=False)
     files, truth = draw("new", **WEAK_AND_RARE | {"count": 1500, "seed": 9})
     given = np.array([[name in labels for name in FINDINGS] for labels in result.predict_labels(files)])
     assert result.details.classes[2].recall < 0.3  # at one half
@@ -87,7 +88,7 @@ def test_thresholds_make_nothing_of_labels_that_the_pictures_do_not_show():
     sums, misses = [], 0
     for seed in range(6):
         asked = simulation(ALL_RECORD, f"noise-{seed}", 2 * seed, count=40, shares=(0.2, 0.2, 0.2), contrast=0)
-        ranking = quorate.run(asked | QUICK, verbose=False).details.ranking
+        ranking = quorate.run(asked | QUICK, rounds={"versions": 2}, verbose=False).details.ranking
         sums += [label.sensitivity.value + label.specificity.value for label in ranking.labels]
         misses += ranking.auc.low > 0.5
     assert np.mean(sums) < 1.06 and not misses
@@ -95,7 +96,7 @@ def test_thresholds_make_nothing_of_labels_that_the_pictures_do_not_show():
 
 @pytest.mark.slow
 def test_the_verdict_sees_that_other_owners_lack_a_finding():
-    report = quorate.run(simulation(count=200), evaluate={"personal": True}, verbose=False).details
+    report = quorate.run(simulation(count=200), evaluate={"personal": True, "every": 0}, verbose=False).details
     others = report.ranking.other_owners
     assert others.owners["north"].sign == 1 and others.owners["north"].after > 0.99
     assert report.ranking.own_images.mean.before > 0.99 and report.ranking.personal.mean.after > 0.99

@@ -19,7 +19,7 @@ from tests.support.objectives import ABLE, FOR_CLASSES, TEXTS
 from tests.support.protected_round import QUIET
 from tests.support.scenes import draw_scenes, scenes_experiment
 from tests.support.simulated_gpu import CUDA, simulated_gpu
-from tests.support.small_runs import PARAMS
+from tests.support.small_runs import JOINT_ONLY, PARAMS
 from tests.support.toys import ToyBackbone, paint
 
 TOY = "tests.runs.test_simulated_gpu:Placed"
@@ -44,6 +44,8 @@ CASES: list[tuple[str, dict[str, Any]]] = [
     ("tripleplay", {"adapter": "sdpa"}),
     ("zoopfl", {"black_box": "tests.runs.test_simulated_gpu:colours"}),
 ]
+FULLY_SCORED = ("cca", "fedclip", "logistic", "lora", "local_only")
+"""Their owners also fit models of their own, which works alike with all other methods."""
 
 
 class Placed(ToyBackbone):
@@ -100,6 +102,7 @@ def painted(method: str, params: dict[str, Any], **changes: Any) -> dict[str, An
         "public": images if method in ("perada", "feddf", "fedmd") else None,
         "method": {"name": method, "params": PARAMS.get(method, {}) | params},
         "rounds": {"versions": 0 if method == "zero_shot" else 3, "max_staleness": 0, **everybody},
+        "evaluate": {} if method in FULLY_SCORED and not params else JOINT_ONLY,
     } | changes  # fmt: skip
 
 
@@ -143,9 +146,8 @@ def test_the_tower_of_a_real_clip_is_trained_on_a_gpu(method: str, params: dict[
     run_and_predict(asked | {"rounds": asked["rounds"] | {"versions": 1}})
 
 
-@pytest.mark.parametrize(("method", "params"), [*THROUGH_A_TOWER, ("promptfl", {})])
-def test_clients_train_on_the_cpu_through_a_tower_on_the_gpu(method: str, params: dict[str, Any]) -> None:
-    run_and_predict(painted(method, params, device="cpu"))
+def test_clients_train_a_prompt_on_the_cpu_through_a_tower_on_the_gpu() -> None:
+    run_and_predict(painted("promptfl", {}, device="cpu"))
 
 
 def test_auto_trains_and_distils_lora_where_the_tower_is() -> None:
@@ -163,12 +165,13 @@ def test_auto_trains_and_distils_lora_where_the_tower_is() -> None:
 
 
 @pytest.mark.parametrize(("method", "params"), THROUGH_A_TOWER)
-def test_a_run_with_little_memory_ends_in_the_same_model(method: str, params: dict[str, Any]) -> None:
-    roomy, cramped = (
-        unpack(quorate.run(painted(method, params, device="cpu", model=model), verbose=False).adapter_file.read_bytes())
-        for model in (TOY, TOY.replace("Placed", "Cramped"))
-    )
-    torch.testing.assert_close(cramped, roomy, atol=1e-4, rtol=1e-3)
+def test_clients_on_the_cpu_train_the_same_through_a_tower_on_the_gpu_and_one_with_little_memory(
+    method: str, params: dict[str, Any]
+) -> None:
+    roomy = run_and_predict(painted(method, params, device="cpu"))
+    cramped = quorate.run(painted(method, params, device="cpu", model=TOY.replace("Placed", "Cramped")), verbose=False)
+    expected, found = (unpack(result.adapter_file.read_bytes()) for result in (roomy, cramped))
+    torch.testing.assert_close(found, expected, atol=1e-4, rtol=1e-3)
 
 
 @pytest.mark.parametrize(("objective", "method"), [pair for pair in ABLE if pair != ("captions", "promptfl")])
@@ -177,7 +180,7 @@ def test_an_objective_is_learnt_on_a_gpu(objective: str, method: str, table: Pat
     if method == "centralised":
         asked["rounds"]["versions"] = 4  # it asks one of the three clients at a time
     result = run_and_predict(
-        scenes_experiment(table, objective) | {k: asked[k] for k in ("device", "model", "method", "rounds")}
+        scenes_experiment(table, objective) | {k: asked[k] for k in ("device", "model", "method", "rounds", "evaluate")}
     )
     if method == "cca":  # it has no loss, and chooses by recall
         assert result.details.version >= 2 and not any(row["lost"] or row["rejected"] for row in result.clients)

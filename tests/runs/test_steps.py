@@ -88,7 +88,7 @@ def lives(experiment: Experiment, root: Path, step: Steps | Snapshots) -> run_fo
 
 @pytest.fixture(scope="module")
 def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return paint(tmp_path_factory.mktemp("images"))
+    return paint(tmp_path_factory.mktemp("images"), per_class=4)
 
 
 @pytest.mark.parametrize("mode", EVERY_MODE)
