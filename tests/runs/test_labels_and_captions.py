@@ -22,7 +22,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from tests.support.embedded import ignore
 from tests.support.export_formats import assert_export_as_recorded
-from tests.support.objectives import ABLE, TEXTS, RecordedSite, command
+from tests.support.objectives import TEXTS, RecordedSite, command
 from tests.support.scenes import THINGS, draw_scenes, scenes_experiment
 
 FILES = [f"{n}.png" for n in range(3, 80, 4)]
@@ -39,8 +39,11 @@ def table(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def results(table):
+    """Only the reports of `fedclip` are read."""
     return {
-        (objective, method): quorate.run(scenes_experiment(table, objective, method, epochs=5))
+        (objective, method): quorate.run(
+            scenes_experiment(table, objective, method, epochs=5), evaluate={"alone": method == "fedclip"}
+        )
         for objective in ("multi_label", "captions")
         for method in ("fedavg", "fedclip")
     }
@@ -115,23 +118,11 @@ def test_only_a_model_of_captions_takes_texts(results):
 
 def test_a_run_starts_only_from_one_with_the_same_objective(results, table):
     start = {"start_from": results["captions", "fedclip"].name}
-    later = quorate.run(scenes_experiment(table, "captions", "fedclip", 1) | start)
+    later = quorate.run(scenes_experiment(table, "captions", "fedclip", 1) | start, evaluate={"alone": False})
     assert later.history[0]["accuracy"] == results["captions", "fedclip"].accuracy
     assert later.details.change.mean.before == pytest.approx(results["captions", "fedclip"].accuracy)
     with pytest.raises(ConfigError, match="has the objective captions"):
         quorate.run(scenes_experiment(table, "multi_label", "fedclip") | start)
-
-
-@pytest.mark.parametrize(("objective", "method"), [pair for pair in ABLE if pair != ("captions", "promptfl")])
-def test_each_method_runs_with_the_objectives_that_it_names(table, objective, method):
-    experiment = scenes_experiment(table, objective, method, 2)
-    experiment["rounds"] |= (
-        {"in_flight": 1, "quorum": 1, "floor": 1} if method == "centralised" else {"clients_per_task": 3}
-    )
-    if method == "zero_shot":
-        del experiment["rounds"]
-    result = quorate.run(experiment)
-    assert result.accuracy > 0.15 and not any(row["lost"] or row["rejected"] for row in result.clients)
 
 
 @pytest.mark.parametrize(

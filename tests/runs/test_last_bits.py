@@ -1,4 +1,7 @@
-"""The integers that any method puts under a mask have no pattern in their last bits, even without the guard."""
+"""The integers under a mask have no pattern in their last bits, even without the guard.
+
+test_every_method.py checks that for each method with its defaults.
+"""
 
 import shutil
 
@@ -7,11 +10,8 @@ import torch
 from structlog.testing import capture_logs
 
 from quorate.api.functions import read
-from quorate.infra.plugins import plugin_class
-from quorate.learning import methods
 from quorate.learning.method import ONCE, Client, Update
 from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.errors import Conflicts
 from quorate.workers.privacy import coarse_plugins
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR, NARROW, Halfway, joint
@@ -28,7 +28,6 @@ slow = pytest.mark.slow
 INNER_BLOCKS = {"model": {"inner_blocks": True}}
 OPENING = {"model": {"inner_blocks": True, "standardise": True}}
 PLAIN = {"model": {"standardise": False}}
-TRAINING = [name for name in METHODS if plugin_class(methods.__name__, name).traits.trains]
 COARSE = f"{__name__}:Coarse"
 
 
@@ -86,16 +85,10 @@ def assert_no_pattern(recorder):
 
 
 @slow
-@pytest.mark.parametrize(("name", "objective"), [(name, of) for name in TRAINING for of in METHODS[name]])
-def test_a_method_keeps_its_precision_or_refuses_masks(record, name, objective):
-    traits = plugin_class(methods.__name__, name).traits
-    privacy = {"privacy": {"epsilon": 5, "unit": "image"}} if traits.clips else {}
-    try:
-        recorder = record(name, objective, **privacy)
-    except Conflicts as error:
-        assert "secure_aggregation" in str(error) or objective in str(error)
-        return
-    assert recorder.guarded or not traits.trains_shared
+@pytest.mark.parametrize("objective", METHODS["clipped_logistic"])
+def test_noisy_sums_of_clipped_images_have_no_pattern(record, objective):
+    recorder = record("clipped_logistic", objective, privacy={"epsilon": 5, "unit": "image"})
+    assert recorder.guarded
     assert_no_pattern(recorder)
 
 
