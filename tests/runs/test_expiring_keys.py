@@ -30,7 +30,7 @@ from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.governance.kept_results import KeptResults
 from tests.support.aws_s3 import Aws, serving
 from tests.support.embedded import Fuse
-from tests.support.hospitals import SITES, Federation, Trouble, federated, painted
+from tests.support.hospitals import SITES, Federation, Trouble, joint_only, painted
 
 pytestmark = pytest.mark.slow
 
@@ -73,7 +73,7 @@ def test_no_work_is_lost_or_repeated_and_no_site_is_blamed(
     sites: OnAws, changes: dict[str, Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     experiment, uploads, trained = (
-        federated({"versions": 2}, evaluate={"every": 0}, **changes),
+        joint_only({"versions": 2}, evaluate={"every": 0}, **changes),
         Counter[str](),
         Counter[str](),
     )
@@ -118,7 +118,7 @@ def test_a_run_waits_for_new_keys_and_says_so(sites: OnAws, monkeypatch: pytest.
                 sites.rotate()
 
     sites.aws.before = before
-    report = runs.execute(plan(federated({"versions": 1})), sites.runtime(), "r", watch, patience_s=300).report
+    report = runs.execute(plan(joint_only({"versions": 1})), sites.runtime(), "r", watch, patience_s=300).report
     assert report.status == "finished" and {(s.accepted, s.lost) for s in report.ledger.values()} == {(1, 0)}
     assert len(away) > ATTEMPTS and all("ExpiredToken" in reason for reason in away)
 
@@ -137,7 +137,7 @@ def test_a_kept_update_outlasts_a_failed_upload(sites: OnAws, monkeypatch: pytes
         return upload(client, target, data, *more)
 
     monkeypatch.setattr(BlobClient, "upload", troubled)
-    report = sites.run(federated({"versions": 1})).report
+    report = sites.run(joint_only({"versions": 1})).report
     assert (report.status, report.ledger["north"].lost, len(sent)) == ("finished", 0, 3)
     assert sent[0] not in [path.read_bytes() for path in (sites.root / "north").rglob("*.safetensors")]
 
@@ -148,7 +148,7 @@ def test_the_report_warns_of_keys_that_end_before_a_slow_sites_task(
 ) -> None:
     sites.lifetime_s, shown = 3000, list[Event]()
     rounds = {"versions": 1, "deadline_s": deadline_s}
-    report = sites.run(federated(rounds), watch=shown.append).report
+    report = sites.run(joint_only(rounds), watch=shown.append).report
     longest = max(task.deadline_s for task in sites.sent if task.kind == "train")
     warned = [event.facts["reason"] for event in shown if event.event == "warned" and "S3" in event.facts["reason"]]
     assert len(warned) == warnings and all(f"{longest:g} s" in w and w in report.warnings for w in warned)
@@ -161,7 +161,7 @@ def test_a_site_that_returns_after_its_keys_gets_the_model_from_a_resumed_run(si
                 bus._worker("south").handle(sites.queues["south"].pop(0)[0].model_dump_json())
         return str(logged)
 
-    experiment, kept = federated({"versions": 1, "quorum": 2, "floor": 2}), KeptResults(sites.root / "south")
+    experiment, kept = joint_only({"versions": 1, "quorum": 2, "floor": 2}), KeptResults(sites.root / "south")
     sites.troubles = [Trouble("south", "evaluate", 1, inf)]
     sites.run(experiment)
     bus: Any = sites.runtime().bus  # with new keys

@@ -30,7 +30,13 @@ FAMILY = {
 }
 
 
-def federation(root: Path) -> Federation:
+@pytest.fixture(scope="module")
+def cache(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return tmp_path_factory.mktemp("cache")
+
+
+def federation(root: Path, cache: Path) -> Federation:
+    (root / "cache").symlink_to(cache)
     for site, domain in DOMAINS.items():
         images = paint(root / site / "images", domains=(domain,), per_class=60) / domain
         for colour, name in NAMES.items():
@@ -46,12 +52,12 @@ def accuracy_at(site: Path, version: int) -> float:
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=() if name == "fedclip" else pytest.mark.slow) for name in FAMILY]
 )
-def test_a_method_learns_at_default_sites(name: str, tmp_path: Path) -> None:
+def test_a_method_learns_at_default_sites(name: str, tmp_path: Path, cache: Path) -> None:
     keys = dict(FAMILY[name])
     if "public" in keys:
         keys["public"] = {"name": "folder", "params": {"root": str(paint(tmp_path / "public"))}}
-    rounds = {"versions": 8, "floor": 1}
-    report = federation(tmp_path).run(privacy={"epsilon": 8}, rounds=rounds, **keys).report
+    keys |= {"rounds": {"versions": 8, "floor": 1}, "evaluate": {"alone": False, "every": 0}}
+    report = federation(tmp_path, cache).run(privacy={"epsilon": 8}, **keys).report
     assert report.status == "finished"
     assert 0 < report.privacy.epsilon <= 8
     sites = [tmp_path / site for site in DOMAINS]

@@ -13,7 +13,7 @@ from quorate.schemas.errors import StillEncoding
 from quorate.schemas.experiment import Data
 from quorate.workers.execution import cache_filler
 from quorate.workers.execution.site import Site
-from tests.support.hospitals import BACKBONE, Federation, Trouble, federated, painted
+from tests.support.hospitals import BACKBONE, Federation, Trouble, joint_only, painted
 from tests.support.policies import site_data
 from tests.support.small_runs import events
 from tests.support.toys import TOY, ToyBackbone
@@ -47,7 +47,7 @@ def test_a_site_without_a_working_cache_does_not_begin_again_and_again(
     hurry(monkeypatch)
     (tmp_path / "cache").mkdir()
     (tmp_path / "cache" / "features").write_text("in the way")
-    made = federated({"versions": 1}).model_copy(update={"pause_s": 100})
+    made = joint_only({"versions": 1}).model_copy(update={"pause_s": 100})
     outcome = Federation(tmp_path, images).run(made)
     assert outcome.report.status == "finished" and not events(outcome.events, "paused", "postponed", "lost")
 
@@ -56,7 +56,7 @@ def test_a_round_waits_for_a_site_that_still_encodes(
     images: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(encoding, "encodes_first", lambda _: False)  # as with workers that do not know such tasks
-    made = federated({"versions": 1, "retries": 0})
+    made = joint_only({"versions": 1, "retries": 0})
     expected = Federation(tmp_path / "in-time", images).run(made).report
     hurry(monkeypatch)
     outcome = Federation(tmp_path / "slow", images).run(made)
@@ -68,7 +68,7 @@ def test_a_round_waits_for_a_site_that_still_encodes(
 def test_a_late_site_joins_when_it_has_encoded_its_images(
     images: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    made = federated({"versions": 2, "quorum": 2, "floor": 2})
+    made = joint_only({"versions": 2, "quorum": 2, "floor": 2})
     Federation(tmp_path, images).run(made.model_copy(update={"sites": ("east", "north")}))  # fills their cache
     (tmp_path / "again").mkdir()
     (tmp_path / "cache").rename(tmp_path / "again" / "cache")

@@ -7,12 +7,12 @@ import pytest
 from quorate.orchestrator.experiment.loader import resolve_file
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.splits import FOLDS, FOLDS_ISOLATE
-from tests.support.hospitals import BACKBONE, SITES, Federation, federated
+from tests.support.hospitals import BACKBONE, SITES, Federation, joint_only
 from tests.support.toys import paint
 
 MASKS = "secure_aggregation: true"
 ONE_ROUND = {"versions": 1, "keep_sums": True}
-FOLDED = {"use_all_labels": True, "evaluate": {"every": 0, "alone": False}}
+FOLDED = {"use_all_labels": True, "evaluate": {"every": 0}}
 
 
 @pytest.fixture(autouse=True)
@@ -22,9 +22,9 @@ def folder(tmp_path, monkeypatch):
 
 def test_a_masked_run_has_no_sums_per_fold_although_every_site_could_fill_them():
     sites = Federation(Path.cwd(), paint(Path("images").absolute(), domains=SITES, per_class=2 * FOLDS))
-    masked = sites.run(federated(ONE_ROUND, **FOLDED, secure_aggregation=True), name="masked")
+    masked = sites.run(joint_only(ONE_ROUND, **FOLDED, secure_aggregation=True), name="masked")
     described = [task for task in sites.sent if task.kind == "describe"]
-    plain = sites.run(federated(ONE_ROUND, **FOLDED), name="plain")
+    plain = sites.run(joint_only(ONE_ROUND, **FOLDED), name="plain")
     blobs = sites.runtime().blobs
     models = [Commits(run.report.run, blobs).get_server(run.commit)["products"].shape[1] for run in (masked, plain)]
     assert models[1] == (1 + FOLDS) * models[0] and not masked.report.cross_validated

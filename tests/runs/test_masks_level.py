@@ -15,7 +15,7 @@ from quorate.schemas.experiment import Data
 from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
 from quorate.workers.governance.masks import LATER_RUN
 from tests.support.findings import FINDINGS, write_table
-from tests.support.hospitals import BACKBONE, SITES, Federation, Trouble
+from tests.support.hospitals import BACKBONE, JOINT_ONLY, SITES, Federation, Trouble
 from tests.support.masked_sites import MASKS, approve, enrolled, enrolment, sent
 from tests.support.small_runs import events
 from tests.support.sum_observer import Observer
@@ -33,7 +33,7 @@ def sites(tmp_path):
 
 def masked(**changes):
     document = {"sites": SITES, "model": BACKBONE, "method": "logistic", "secure_aggregation": True, "pause_s": 100}
-    return read(document | {"rounds": {"versions": 2}, "evaluate": {"alone": False}} | changes, "r", {})
+    return read(document | {"rounds": {"versions": 2}, "evaluate": JOINT_ONLY} | changes, "r", {})
 
 
 def members(outcome):

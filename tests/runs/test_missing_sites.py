@@ -20,7 +20,7 @@ from quorate.use.export import model_card
 from tests.support.card_data import told
 from tests.support.format_runs import printed
 from tests.support.formats import assert_recorded, shape_of
-from tests.support.hospitals import SITES, Federation, Trouble, federated, painted
+from tests.support.hospitals import SITES, Federation, Trouble, joint_only, painted
 
 TWO_OF_THREE = {"quorum": 2, "floor": 2}
 RUN = Path("runs/r")
@@ -33,7 +33,7 @@ def sites(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Federation:
 
 
 def finish(sites: Federation, *troubles: Trouble) -> None:
-    sites.troubles, experiment = troubles, federated(TWO_OF_THREE, name="r")
+    sites.troubles, experiment = troubles, joint_only(TWO_OF_THREE, name="r")
     run_folder.save(sites.run(experiment), experiment)
 
 
@@ -93,7 +93,7 @@ def test_the_printed_command_adds_the_site_and_its_class(
 ) -> None:
     min((sites.images / "east").iterdir()).rename(sites.images / "east" / "violet")
     sites.troubles = [Trouble("east", "describe")]
-    experiment = federated({"in_flight": 4}, name="r", sites=(*SITES, "west"), pause_s=0, **protection)
+    experiment = joint_only({"in_flight": 4}, name="r", sites=(*SITES, "west"), pause_s=0, **protection)
     run_folder.save(sites.run(experiment), experiment)
     assert ("spends the privacy budget again" in shown("report r")) == ("privacy" in protection)
     monkeypatch.setattr(launcher, "_check_locally", lambda *_: None)

@@ -19,7 +19,7 @@ from quorate.workers.execution import cache_filler
 from quorate.workers.execution.worker import Worker
 from tests.support.crashes import NEVER
 from tests.support.embedded import Fuse
-from tests.support.hospitals import BACKBONE, Bus, Federation, Trouble, painted
+from tests.support.hospitals import BACKBONE, JOINT_ONLY, Bus, Federation, Trouble, painted
 from tests.support.small_runs import events
 from tests.support.ticking import TickingClock
 from tests.support.toys import ToyBackbone
@@ -97,7 +97,7 @@ def experiment(images, method="fedclip"):
         "model": BACKBONE,
         "method": method,
         "rounds": {"versions": 2, "quorum": 2, "floor": 2, "deadline_s": DEADLINE_S},
-        "evaluate": {"every": 0},
+        "evaluate": JOINT_ONLY | {"every": 0},
     }
     public = {"public": {"name": "folder", "params": {"root": str(images / "west")}}} if method == "perada" else {}
     return read(document | public, "r", {})

@@ -16,7 +16,7 @@ from tests.support.site_federation import Federation, ledger_of
 from tests.support.toys import paint
 
 ROUNDS = {"versions": 1, "keep_sums": True, "staleness": {"name": "constant"}}
-LOGISTIC = {"method": {"name": "logistic"}, "evaluate": {"alone": False}, "rounds": ROUNDS}
+LOGISTIC = {"method": {"name": "logistic"}, "evaluate": {"alone": False, "personal": False}, "rounds": ROUNDS}
 FEATURES = 30 * 16 * 2
 """Bytes at a site: 30 images with 16 numbers in float16."""
 REASON = "cannot take part: this site has too little memory for the features of its images"

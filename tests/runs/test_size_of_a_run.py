@@ -22,12 +22,13 @@ from quorate.schemas.messages import Split
 from quorate.schemas.splits import EarlierRun
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site_result import split_of
+from tests.support.hospitals import JOINT_ONLY
 from tests.support.site_federation import TOY, Federation, command
 from tests.support.toys import experiment, paint
 
 ROUNDS = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0, "staleness": {"name": "constant"}}
 THREE = {"in_flight": 3, "quorum": 3, "floor": 3}
-LOGISTIC = {"method": {"name": "logistic"}, "use_all_labels": False, "evaluate": {"alone": False}, "rounds": ROUNDS}
+LOGISTIC = {"method": {"name": "logistic"}, "use_all_labels": False, "evaluate": JOINT_ONLY, "rounds": ROUNDS}
 AUTO = LOGISTIC | {"use_all_labels": "auto"}
 
 

@@ -9,7 +9,7 @@ import yaml
 from quorate.reports import run_document
 from quorate.schemas.experiment import Data
 from tests.support.chosen_images import Row, labelled
-from tests.support.hospitals import BACKBONE, SITES, Federation, federated
+from tests.support.hospitals import BACKBONE, SITES, Federation, joint_only
 from tests.support.masked_sites import enrolled
 from tests.support.site_federation import command
 
@@ -30,7 +30,7 @@ def test_the_result_says_what_is_missing_and_advises_no_merge(named, tmp_path):
         settings[site]["data"] = Data(
             name="csv", params={"file": str(labelled(tmp_path / "a" / site, one_batch(site)))}
         )
-    experiment = federated(secure_aggregation=True, model={"backbone": BACKBONE, "classes": named})
+    experiment = joint_only(secure_aggregation=True, model={"backbone": BACKBONE, "classes": named})
     outcome = Federation(tmp_path, tmp_path / "a", settings=settings).run(experiment)
     document = run_document.of_run(outcome.report, outcome.events)
     assert outcome.report.status == "finished" and "too small" in document.first_screen[0]
@@ -48,7 +48,7 @@ def test_images_for_the_test_count_also_if_their_site_cannot_learn_their_class(t
         rows = one_batch(site) + [Row(f"t{i}.png", "monocyte", "test") for i in range(6)]
         rows = [row._replace(selection="active") if row.selection == "random" else row for row in rows]
         settings[site]["data"] = Data(name="csv", params={"file": str(labelled(tmp_path / "a" / site, rows))})
-    outcome = Federation(tmp_path, tmp_path / "a", settings=settings).run(federated(secure_aggregation=True))
+    outcome = Federation(tmp_path, tmp_path / "a", settings=settings).run(joint_only(secure_aggregation=True))
     assert outcome.report.headline.images == 18
 
 

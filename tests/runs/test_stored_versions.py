@@ -18,7 +18,7 @@ IMAGE = "images/flat/green/001.png"
 
 def asked(versions: int, **changes):
     rounds = {"versions": versions, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0}
-    return experiment(Path("images").absolute(), rounds=rounds, **changes)
+    return experiment(Path("images").absolute(), rounds=rounds, evaluate={"alone": False}, **changes)
 
 
 @pytest.fixture

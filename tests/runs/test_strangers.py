@@ -185,7 +185,7 @@ def test_a_worker_calls_any_address_for_him_and_keeps_what_it_hears(tmp_path: Pa
             pass
 
     with HTTPServer(("127.0.0.1", 0), Inside) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         url = SecretStr(f"http://127.0.0.1:{server.server_port}/admin")
         task = stranger.office.task("describe", "d")
         there = task.setting.model_copy(update={"grant": Grant(url=url, method="GET", expires=2e9)})

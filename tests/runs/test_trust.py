@@ -21,6 +21,7 @@ from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.use.export import model_card
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.scoring import _copy_search
+from tests.support.hospitals import JOINT_ONLY
 from tests.support.label_check import as_at_sites
 from tests.support.site_federation import TOY, Federation, command
 from tests.support.toys import paint
@@ -46,7 +47,7 @@ def run(backbone="small", partition=None, **changes):
     data["partition"] = partition or {"name": "iid", "params": {"clients": 3}}
     asked = {
         "name": "r", "model": {"backbone": {"name": backbone}}, "method": "logistic", "data": data,
-        "rounds": {"versions": 3, "in_flight": 3, "quorum": 3, "floor": 2}, "evaluate": {"alone": False},
+        "rounds": {"versions": 3, "in_flight": 3, "quorum": 3, "floor": 2}, "evaluate": JOINT_ONLY,
     }  # fmt: skip
     return quorate.run(asked | changes, verbose=False)
 
@@ -108,7 +109,7 @@ def test_independent_pictures_raise_none_and_a_run_that_may_stop_early_searches_
     draw("images", "independent", 96)
     search, calls = _copy_search.feature_points, []
     monkeypatch.setattr(_copy_search, "feature_points", lambda *x: calls.append(sum(map(len, x))) or search(*x))
-    copies = run(evaluate={"alone": False, "every": 1, "patience": 5}).details.trust.near_copies
+    copies = run(evaluate=JOINT_ONLY | {"every": 1, "patience": 5}).details.trust.near_copies
     assert copies.searched > 15 and not copies.is_inflated and calls == [96]
 
 
