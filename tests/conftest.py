@@ -19,7 +19,7 @@ pytest.register_assert_rewrite("tests.support")
 pytest_plugins = [
     "tests.support.isolation",
     "tests.support.snapshots",
-    "tests.support.tiers",
+    "tests.support.sweeps",
     "tests.support.run_budget",
     "tests.support.changed_first",
     "tests.support.time_limit",

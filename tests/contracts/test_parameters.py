@@ -92,7 +92,7 @@ PLUGINS = {
     for name in (FOR_CLASSES if family == "method" else plugins.names(FAMILIES[family]))  # papers/test_cca.py has cca
 }
 NESTED = {"feddf.adapters": "feddf", "fedmd.adapters": "fedmd"}
-ALL, FAST = [*PLUGINS, *NESTED], ("fedprox", "lora", "krum", "oort", "cvlc")
+ALL = [*PLUGINS, *NESTED]
 
 
 def choices(annotation):
@@ -154,14 +154,13 @@ def outcome(name, key, mode, **more):
     return f"changes only {max(changes):.2%} in silence" if changes else "refuses"
 
 
-@pytest.mark.parametrize("name", [name if name in FAST else pytest.param(name, marks=pytest.mark.slow) for name in ALL])
+@pytest.mark.parametrize("name", ALL)
 def test_each_parameter_changes_the_result_or_is_refused_or_warned_of(name):
     keys = [key for key in params_of(name).model_fields if key not in TESTED_ELSEWHERE]
     found = {key: outcome(name, key, NEEDS.get(f"{name}.{key}", {})) for key in keys}
     assert {key: text for key, text in found.items() if text not in ("changes", "warns", "refuses")} == {}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("name", "mode", "changes", "warns"), MODES, ids=[f"{m[0]} {m[1]}" for m in MODES])
 def test_other_settings_switch_parameters_on_and_off(name, mode, changes, warns):
     expected = dict.fromkeys(changes.split(), "changes") | dict.fromkeys(warns.split(), "warns")

@@ -37,7 +37,6 @@ def fits(monkeypatch):
     return found
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("patients", "most_images"), [(600, 1), (25, 40)])
 def test_the_interval_covers_the_true_accuracy_while_the_model_chooses(patients, most_images):
     """An interval that holds with a probability of 95 % seldom fails this."""
@@ -47,7 +46,6 @@ def test_the_interval_covers_the_true_accuracy_while_the_model_chooses(patients,
     assert fmean(one.shown.high - one.shown.low for one in found[1::2]) < 0.55
 
 
-@pytest.mark.slow
 def test_the_interval_also_covers_it_when_most_of_few_patients_have_been_tested():
     """The choice has then shaped the labels most. Wilson's interval alone holds in about 86 of 100 such cases."""
     found = [one for seed in range(100, 180) for one in outcomes(made_up(25, 40, seed), seed, (80,))]

@@ -3,8 +3,6 @@
 import subprocess
 import sys
 
-import pytest
-
 PROGRAM = """
 from contextlib import suppress
 from celery import Celery
@@ -37,7 +35,6 @@ print(sorted(child.exitcode for child in children))
 """
 
 
-@pytest.mark.slow
 def test_only_the_child_with_half_of_a_task_is_killed() -> None:
     done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, timeout=240, check=False)
     assert (done.returncode, done.stdout) == (0, "[-9, 0]\n"), done.stderr

@@ -89,7 +89,6 @@ def too_seldom(reached, schedules):
     return [*(s for s in COMMON if reached[s] < schedules / 100), *(s for s in RARE if not reached[s])]
 
 
-@pytest.mark.slow
 def test_hundreds_of_schedules_keep_the_rules_and_reach_every_situation():
     reached = Counter()
     for schedules, seed in enumerate(SLOW_SEEDS, start=1):
@@ -99,7 +98,6 @@ def test_hundreds_of_schedules_keep_the_rules_and_reach_every_situation():
     assert too_seldom(reached, schedules) == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seeds", SWEPT_SEEDS, ids=lambda seeds: str(seeds.start))
 def test_more_and_longer_schedules_keep_the_rules(seeds, sweep):
     situations_in(sweep(seeds))

@@ -421,7 +421,6 @@ def test_a_cache_that_cannot_be_written_is_named() -> None:
         copied({"north": pairs("cat")})
 
 
-@pytest.mark.slow
 def test_memory_does_not_grow_with_the_images() -> None:
     held = []
 

@@ -59,7 +59,6 @@ def test_the_pixels_are_the_same_and_the_process_ends_when_it_is_closed(
     assert process.returncode == 0
 
 
-@pytest.mark.slow
 def test_threads_share_a_limited_number_of_processes(photo: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(decoding_processes, "MAX_PROCESSES", 1)
     with closing(DecodingProcesses()) as processes, ThreadPoolExecutor(4) as pool:
@@ -107,7 +106,6 @@ def test_if_a_process_is_killed_the_file_is_named_and_the_next_one_is_read(
     assert same(photo, processes)
 
 
-@pytest.mark.slow
 def test_a_process_that_was_killed_between_tasks_fails_no_file(photo: Path, processes: DecodingProcesses) -> None:
     assert same(photo, processes)
     (process,) = processes._all
@@ -116,7 +114,6 @@ def test_a_process_that_was_killed_between_tasks_fails_no_file(photo: Path, proc
     assert same(photo, processes) and process not in processes._all
 
 
-@pytest.mark.slow
 def test_the_answer_to_an_interrupted_request_is_given_to_no_other(
     tmp_path: Path, photo: Path, processes: DecodingProcesses, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -176,7 +173,6 @@ def has_ended(command_line: Path) -> bool:
 
 
 @needs_proc
-@pytest.mark.slow
 def test_the_processes_end_with_their_program_and_a_fork_has_its_own(photo: Path) -> None:
     environment = os.environ | {"PYTHONPATH": str(Path(__file__).parents[2])}
     with subprocess.Popen(

@@ -78,13 +78,11 @@ def warned(patients, sizes, *, runs, factor=1.0):
     return said / runs
 
 
-@pytest.mark.slow
 def test_a_calibrated_model_is_warned_no_more_often_with_many_frames_of_each_patient():
     one, even, uneven = (warned(30, sizes, runs=300) for sizes in SIZES)
     assert even == one < 0.05 and uneven < min(0.05, one + 0.02)  # 300 runs leave 1.4 points to chance
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("sizes", SIZES)
 def test_a_model_that_is_far_too_sure_is_warned(sizes):
     assert warned(200, sizes, runs=40, factor=5.0) >= 0.9
@@ -109,7 +107,6 @@ def false_flags(patients, sizes, *, runs, counts_patients=True):
     return float(torch.special.ndtr(-torch.tensor(edges).log()).mean())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("sizes", ["even", "uneven"])
 @pytest.mark.parametrize("patients", [20, 100, 400])
 def test_the_flag_keeps_its_share_of_familiar_images(patients, sizes):

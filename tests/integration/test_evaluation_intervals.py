@@ -9,7 +9,6 @@ from quorate.use.scoring.scores import gain, scores
 from tests.support.answers import DRAWS, answered, auc, holds, patients, ranked
 
 
-@pytest.mark.slow
 def test_the_interval_of_a_balanced_accuracy_holds_with_a_rare_and_weak_class():
     random, is_rare = np.random.default_rng(0), np.arange(400) < 20
     recall = np.where(is_rare, 0.6, 0.98)
@@ -17,7 +16,6 @@ def test_the_interval_of_a_balanced_accuracy_holds_with_a_rare_and_weak_class():
     assert np.mean([holds(estimate, 0.79) for estimate in found]) > 0.92
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("distance", "are_mixed"), [(1.0, False), (3.0, False), (1.5, True)])
 def test_the_interval_of_an_auc_holds(distance, are_mixed):
     """are_mixed: a patient has images of both classes, and all of them are easy or hard together."""
@@ -32,7 +30,6 @@ def test_the_interval_of_an_auc_holds(distance, are_mixed):
     assert held / DRAWS > 0.92 and np.mean(widths) < 0.4
 
 
-@pytest.mark.slow
 def test_the_interval_of_an_auc_holds_if_half_of_the_cases_are_invisible():
     random, has, held = np.random.default_rng(0), np.arange(600) < 60, 0
     for _ in range(DRAWS):
@@ -41,7 +38,6 @@ def test_the_interval_of_an_auc_holds_if_half_of_the_cases_are_invisible():
     assert held / DRAWS > 0.92
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("are_mixed", [False, True])
 def test_the_intervals_of_a_class_hold_with_patients(are_mixed):
     """A patient's images are all right or all wrong. are_mixed: they are of both classes."""
@@ -68,7 +64,6 @@ def findings(random, units):
     return np.where(random.random(y.shape) < 0.25, -1, y).astype(np.int8), first, other
 
 
-@pytest.mark.slow
 def test_the_intervals_of_the_mean_auc_of_its_gain_and_of_the_map_hold_with_patients():
     def estimates(y, first, other, units):
         model = ranked(y, first, units)
@@ -89,7 +84,6 @@ def test_the_intervals_of_the_mean_auc_of_its_gain_and_of_the_map_hold_with_pati
     assert (coverage(DRAWS // 8, lambda units: np.arange(len(units))) < 0.8).all()
 
 
-@pytest.mark.slow
 def test_the_interval_of_the_map_holds_for_rare_labels_whose_value_is_too_high():
     random, units, found = np.random.default_rng(0), np.arange(200), []
     for _ in range(DRAWS):

@@ -148,7 +148,6 @@ def test_series_are_neither_classes_nor_owners(series: tuple[str, str]) -> None:
     assert (result.images.classes, result.images.clients, len(set(result.images.groups))) == (PETS, (), 8)
 
 
-@pytest.mark.slow
 def test_owners_that_give_the_class_away_are_a_question_and_a_warning_of_check() -> None:
     photos("data/north/cat/{i}.png", i=range(10))
     photos("data/{o}/dog/{i}.png", i=range(10))
@@ -295,7 +294,6 @@ def test_rows_without_a_label_are_counted_and_left_out() -> None:
     assert len(result.paths("no label")) == 5 and "not in the table" not in result.kinds
 
 
-@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore")
 def test_rows_of_hugging_face_without_a_label_are_counted_and_left_out() -> None:
     datasets = pytest.importorskip("datasets")
@@ -317,7 +315,6 @@ def test_dicom_files_that_are_no_scans_are_counted_and_left_out() -> None:
     assert all(len(result.paths(f"DICOM {kind}")) == 12 for kind in ("localizers", "screenshots", "segmentations"))
 
 
-@pytest.mark.slow
 def test_simulated_owners_can_be_tested_with_any_seed_and_check_names_those_that_cannot() -> None:
     photos("data/{c}/{p}{i}.png", p=range(4))
     found("data")

@@ -163,7 +163,6 @@ def test_videos_that_are_too_few_to_split_are_warned_of() -> None:
     assert not result.images.groups and _alike(result)
 
 
-@pytest.mark.slow
 def test_check_searches_too_and_its_cure_works() -> None:
     _scenes("{c}/v{g}_frame{i}.png")
     experiment = {"data": {"params": {"root": "data"}}, "model": TOY, "method": "fedavg"}
@@ -227,7 +226,6 @@ def test_patients_in_a_table_for_each_class_are_used_beside_the_names() -> None:
     assert len(set(found("data", "--layout", "{class}/*").images.groups)) == 24
 
 
-@pytest.mark.slow
 def test_icons_of_one_style_are_no_groups_against_their_split() -> None:
     assert CliRunner().invoke(data, ["icons", "all", "--owners", "3"]).exit_code == 0
     for name in ("bag", "battery", "book", "briefcase"):

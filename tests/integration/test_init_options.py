@@ -37,7 +37,6 @@ def test_a_warning_that_a_role_can_cure_lists_the_fields():
     assert roles_shown(run_init("leaky", "--role", "group=name:1"))["folder1"] == "split"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("method", sorted({*FOR_CLASSES} - NEED_PUBLIC))
 def test_each_method_gets_a_file_that_passes_the_check(method):
     e = found("data", "--method", method).experiment
@@ -54,7 +53,6 @@ def test_another_backbone_of_the_hub_is_not_quantised():
     assert (params["repo"], params["precision"]) == ("some/clip@main", "auto")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "model", "tag"),
     [
@@ -76,7 +74,6 @@ def test_a_model_of_open_clip_is_written_with_the_activation_of_its_weights(name
         assert plan(experiment).backbone.find().weights == Path(f"{model}:{tag}") and experiment.model.inner_blocks
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "cure"),
     [

@@ -211,7 +211,6 @@ sys.exit(os.waitstatus_to_exitcode(os.wait()[1]))
 """
 
 
-@pytest.mark.slow
 def test_a_forked_worker_of_a_web_server_can_use_a_layer_with_threads_and_end():
     assert subprocess.run([sys.executable, "-c", FORKS_A_WORKER], check=False).returncode == 0
 

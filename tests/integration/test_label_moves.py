@@ -102,7 +102,6 @@ KINDS = st.sampled_from(["move", "delete", "bring back", "copy", "swap", "overwr
 CHANGES = st.lists(st.tuples(KINDS, st.sampled_from(PLACES), st.sampled_from(PLACES)), min_size=1, max_size=6)
 
 
-@pytest.mark.slow
 @settings(max_examples=25, deadline=None)
 @given(st.lists(st.tuples(CHANGES, st.booleans()), min_size=1, max_size=3))
 @example([([("swap", one, other) for one, other in zip(PLACES[:3], PLACES[3:], strict=False)], True)] * 2)

@@ -137,7 +137,6 @@ def test_a_site_that_has_worked_but_never_looked_is_asked_once(worker: MagicMock
     assert quorate("join").exit_code == 0 and worker.call_count == 3
 
 
-@pytest.mark.slow
 def test_a_terminal_has_no_default_answer(coordinator: Coordinator, worker: MagicMock, videos):
     assert in_terminal("noise\n\ny\n", *JOIN, "images").exit_code
     with pytest.raises(ConfigError, match="--role"):
@@ -147,7 +146,6 @@ def test_a_terminal_has_no_default_answer(coordinator: Coordinator, worker: Magi
     assert sets_in_a_run() == names_of(*videos)
 
 
-@pytest.mark.slow
 def test_adopted_groups_stand_while_files_come_move_and_go(worker: MagicMock, videos):
     assert "per adopted group" in said(quorate(*JOIN, "images", "--yes", "--look-alikes", "group"))
     before = groups_in_a_run()
@@ -182,7 +180,6 @@ def test_pictures_that_had_no_patient_from_the_start_stay_in(videos):
     assert sets_in_a_run() == names_of(*videos, alone)
 
 
-@pytest.mark.slow
 def test_later_look_alikes_stop_nothing_and_reach_only_the_owner(
     worker: MagicMock, told: MagicMock, monkeypatch, tmp_path_factory
 ):
@@ -220,7 +217,6 @@ def test_other_data_are_looked_at_again(worker: MagicMock):
     assert "--look-alikes" in said(quorate("join")) and worker.call_count == 1
 
 
-@pytest.mark.slow
 def test_a_blank_picture_that_patients_share_is_asked_about_and_adopting_joins_them(worker: MagicMock, videos):
     for number, files in enumerate(videos[:2]):
         (note := PngImagePlugin.PngInfo()).add_text("number", str(number))

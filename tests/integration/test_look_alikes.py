@@ -45,7 +45,6 @@ def test_a_few_pictures_with_a_similar_outline_are_no_set(tmp_path):
     assert not sets_in(tmp_path / "images")
 
 
-@pytest.mark.slow
 def test_drawings_like_those_of_the_tutorial_have_no_look_alikes(tmp_path):
     assert command("data", "shapes", str(tmp_path / "images"), "--per-class", "20").exit_code == 0
     assert not any(sets_in(tmp_path / "images" / style) for style in ("cartoon", "painting", "photo"))

@@ -134,7 +134,6 @@ def freeze(pid):
     eventually(lambda: is_frozen(pid), "it is frozen")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("how", ["frozen", "frozen and cancelled", "hung"])
 def test_the_service_replaces_a_loop_that_hangs_and_leaves_no_process(spool, how):
     if how == "hung" and sys.platform != "linux":
@@ -183,7 +182,6 @@ loop_process.main(sys.argv[1])
 """
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows that a thread waits")
 def test_the_real_process_sends_its_pulses_and_logs_where_it_hangs(spool, monkeypatch):
     monkeypatch.setattr("quorate.orchestrator.service.supervisor._kill", lambda _: None)  # it may be slow to write
@@ -206,7 +204,6 @@ def frozen():
         process.kill()
 
 
-@pytest.mark.slow
 def test_a_frozen_loop_that_dies_slowly_keeps_its_name_in_the_list_of_runs(spool, monkeypatch):
     states, killed = SimpleNamespace(now="frozen"), []
     monkeypatch.setattr("quorate.orchestrator.service.supervisor.usage_of", lambda _: Usage(states.now, 0.0))

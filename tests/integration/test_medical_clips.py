@@ -59,9 +59,7 @@ def without_weights(architecture):
     return _build._empty(checkpoint, _build.SHAPES_ONLY)
 
 
-@pytest.mark.parametrize(
-    ("side", "text"), [pytest.param(448, {}, marks=pytest.mark.slow), (60, {"hidden_size": 16, "projection_size": 24})]
-)
+@pytest.mark.parametrize(("side", "text"), [(448, {}), (60, {"hidden_size": 16, "projection_size": 24})])
 def test_a_siglip_of_any_size_gives_the_features_of_transformers(tmp_path, side, text):
     theirs, ours = save_medsiglip(tmp_path, side, text), backbone(tmp_path)
     image = Image.fromarray(np.random.default_rng(0).integers(256, size=(50, 70, 3), dtype=np.uint8))
@@ -75,7 +73,6 @@ def test_a_siglip_of_any_size_gives_the_features_of_transformers(tmp_path, side,
     assert inner_blocks(ours) == InnerBlocks((1, 2, 3), 24)
 
 
-@pytest.mark.slow
 def test_the_tensors_of_medsiglip_fit():
     tower = {"hidden_size": 1152, "intermediate_size": 4304, "num_attention_heads": 16, "num_hidden_layers": 27}
     config = {"text_config": tower, "vision_config": tower | {"patch_size": 14, "image_size": 448}}
@@ -120,7 +117,6 @@ def test_a_missing_config_names_its_place_and_is_no_part_of_the_fingerprint(tmp_
     assert str(tmp_path) not in raised.value.public and backbone(tmp_path).fingerprint == fingerprint
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "shape"),
     [
@@ -194,7 +190,6 @@ def test_a_file_or_a_folder_without_a_text_tower_is_refused_for_that(tmp_path):
         backbone(tmp_path).find()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("precision", "most"), [("bf16", 0.05), ("fp16", 0.01)])
 def test_a_siglip_of_transformers_encodes_in_half_precision(precision, most, tmp_path):
     save_medsiglip(tmp_path, side=28)

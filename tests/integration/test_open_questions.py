@@ -204,13 +204,11 @@ def without_the_answer(*words):
     return "e.yaml"
 
 
-@pytest.mark.slow
 def test_a_new_run_stops_at_such_patients():
     with pytest.raises(DataError, match=r"other_study/x0\.png.*match: name"):
         quorate.run(without_the_answer("--backbone", "tiny"))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("words", [["--backbone", "tiny"], ["--site"]], ids=["experiment", "site"])
 def test_check_stops_at_such_patients(words):
     done = command("check", without_the_answer(*words))
@@ -278,7 +276,6 @@ def three_questions():
     table("data/labels.csv", "path,label,status", *rows)
 
 
-@pytest.mark.slow
 def test_all_open_questions_are_shown_at_once():
     three_questions()
     said = CliRunner().invoke(init, ["data"]).stderr.partition("3 questions")[2]
@@ -397,7 +394,6 @@ def draw_studies():
     ],
     ids=["paths from above", "backslashes", "patients"],
 )
-@pytest.mark.slow
 def test_folders_give_the_classes_only_on_request_if_a_table_says_something_about_each_study(header, key):
     studies = draw_studies()
     table("data/studies.csv", header, *(f"{key(study)},{finding}" for study, finding in studies.items()))
@@ -430,7 +426,6 @@ def test_a_table_that_only_describes_the_patients_or_the_classes_is_not_asked_ab
     assert found_unasked("data").images.classes == ("ELBOW", "HAND", "WRIST")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("lines", [0, 1])
 def test_folders_do_not_replace_a_table_that_has_lost_the_answers_of_its_log(lines):
     folder = labelling.draw(Path("data"), *labelling.names(12, "mon/{kind}{number}.png"))
@@ -448,7 +443,6 @@ def test_folders_do_not_replace_a_table_that_has_lost_the_answers_of_its_log(lin
     assert found_unasked("data").images.classes == labelling.CLASSES
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("header", "row", "classes"),
     [
@@ -478,7 +472,6 @@ def test_plain_names_in_the_folder_of_another_part_are_asked_about(folder, file)
     assert offered("data") == [Option(match="name")]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("status", ["done", "rejected"])
 def test_the_question_about_names_lists_each_table_that_its_answer_counts_for(status):
     photos("data/scans/x{i}.png", i=NUMBERS)

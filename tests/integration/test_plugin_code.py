@@ -76,7 +76,6 @@ def test_comments_the_rest_of_a_script_and_its_logs_do_not_count(load):
     assert code_digest(load("# a study\n\n" + SOURCE.replace("SEED = 0", "SEED = 1"))) == before
 
 
-@pytest.mark.slow
 def test_every_process_finds_the_same_digest(tmp_path):
     (tmp_path / "my_helper.py").write_text(HELPER)
     (tmp_path / "my_plugin.py").write_text(SOURCE)

@@ -58,7 +58,6 @@ def test_sgd_takes_the_steps_of_torch(decay: float) -> None:
     assert ours.tolist() == pytest.approx(theirs.tolist(), abs=1e-12)
 
 
-@pytest.mark.slow
 def test_no_step_imports_the_compiler() -> None:
     program = (
         "import sys, torch\n"

@@ -355,7 +355,6 @@ def test_init_warns_if_the_option_has_no_effect():
     assert "unused meanings" in result.warnings and "unknown_labels" not in result.params
 
 
-@pytest.mark.slow
 def test_check_counts_the_unknown_labels():
     _write("A,B", MIXED * 4)
     findings = quorate.check(quorate.init("data", backbone="small", unknown={"empty": "absent"}, verbose=False))

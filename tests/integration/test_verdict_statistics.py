@@ -52,7 +52,6 @@ def questions(owners):
     return benefit.own_images, benefit.equal_classes, benefit.other_owners
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("patients", "most_frames"), [(100, 1), (15, 40), (100, 10)])
 def test_without_a_true_difference_at_most_5_percent_of_runs_claim_any(patients, most_frames):
     draw, choose = np.random.default_rng(0), random.Random(0)
@@ -63,7 +62,6 @@ def test_without_a_true_difference_at_most_5_percent_of_runs_claim_any(patients,
         assert claims <= 0.05 * RUNS, owners
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("owners", "most_frames", "alike"), [(2, 1, 0.0), (10, 1, 0.5), (4, 10, 0.5)])
 def test_a_gain_of_15_points_on_200_patients_is_found_in_80_percent_of_runs(owners, most_frames, alike):
     draw = np.random.default_rng(0)
@@ -75,7 +73,6 @@ def test_a_gain_of_15_points_on_200_patients_is_found_in_80_percent_of_runs(owne
     assert found >= 0.8 * 200
 
 
-@pytest.mark.slow
 def test_a_loss_on_a_rare_class_that_its_few_images_happen_to_hide_makes_no_gain():
     draw = np.random.default_rng(0)
     runs = ([simulated_owner(draw, 40, 1, (0.75, 0.95), (0.95, 0.75)) for _ in range(2)] for _ in range(RUNS))
@@ -109,7 +106,6 @@ def cross_validated(draw, patients, most_frames):
     return paired(right(), right(), torch.from_numpy(units))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("patients", "most_frames"), [(200, 1), (100, 6)])
 def test_folds_that_share_training_images_need_their_wider_intervals(patients, most_frames):
     draw = np.random.default_rng(0)
@@ -118,7 +114,6 @@ def test_folds_that_share_training_images_need_their_wider_intervals(patients, m
     assert widened <= 0.05 * len(pairs) < plain
 
 
-@pytest.mark.slow
 def test_the_simulation_of_whole_runs_claims_nothing_and_doubles_the_variance(monkeypatch):
     world = false_claims.World(owners=2, patients=20, most_frames=3, signal=0.0)
     widened = false_claims.verdict(world, seed=0)

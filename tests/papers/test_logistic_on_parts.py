@@ -77,7 +77,6 @@ def pooled(train, test, penalty):
     return torch.from_numpy(model.predict_proba((test.x * scale).numpy()))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("images", [60, 1500], ids=["fewer images than features", "many more"])
 def test_moments_within_each_part_lead_to_the_regression_on_the_whole_feature(images):
     train, test = drawn(images, 2), drawn(500, 3)
@@ -122,7 +121,6 @@ def test_impossible_moments_of_the_statistics_are_refused():
     assert "impossible" in method.implausible(update | {"inner_blocks.gram": 2 * update["inner_blocks.gram"]}, model)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("few", [1024, 30], ids=["all images give axes", "a sample does"])
 def test_an_owner_alone_gains_as_much_from_the_statistics_as_scikit_learn(monkeypatch, few):
     monkeypatch.setattr(own_model, "_FEW", few)

@@ -60,7 +60,7 @@ def test_a_model_without_two_folds_is_nearly_the_regression_on_the_other_three()
     assert (everything - plain).abs().max() > 0.1
 
 
-@pytest.mark.parametrize("parts", [1, pytest.param(3, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("parts", [1, 3])
 def test_no_label_of_a_fold_has_any_part_in_the_model_that_it_tests(parts):
     """Neither in its weights nor in the choice of its settings. The labels do change every other model."""
     train = drawn(COUNT, 1, parts)

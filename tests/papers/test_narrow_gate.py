@@ -87,7 +87,6 @@ def test_the_moments_are_those_of_all_owners_images(method, setting):
     assert pooled[:, -1].std() > 4 * owners[0].x[:, -1].std()  # so the difference between the owners is in it
 
 
-@pytest.mark.slow
 def test_it_learns_a_faint_signal_of_the_inner_blocks_which_visitors_do_not_read(method, setting):
     model, test = trained(method, setting, [examples(0, 120), examples(1, 120)], 20), examples(2, 600)
 

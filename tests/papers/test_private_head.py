@@ -293,7 +293,6 @@ def test_counts_whose_classes_have_another_form_are_refused():
         NoisyCounts(outcomes=(1, 2, 3, 4), classes=((1, 2), (3, 4)), noise=1, is_balanced=True)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("rare", [2, 8, 60])
 def test_the_balanced_intervals_cover_the_images_and_the_noise(rare):
     draw, covered = np.random.default_rng(0), []

@@ -87,7 +87,6 @@ def plain_advice(module: str, source: str, flags: set[str]) -> Iterator[str]:
             yield f"{module}:{field.lineno}: an f-string drops the values; use + or advise"
 
 
-@pytest.mark.slow
 def test_the_product_names_flags_and_commands_only_as_values():
     flags = our_flags()
     sources = {module: file.read_text() for module, file in product_files().items()}

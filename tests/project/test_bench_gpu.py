@@ -58,7 +58,6 @@ def test_one_call_fills_the_pages(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
         assert "a new card" in text and "12,345" in text
 
 
-@pytest.mark.slow
 def test_the_rows_of_the_tower_run_on_a_gpu(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     where, photos = here(), paint(tmp_path / "photos", domains=["noisy"], per_class=4) / "noisy"
     monkeypatch.setattr("benchmarks.tower.timing.here", lambda: where)

@@ -31,7 +31,6 @@ def test_commands_are_found_in_sentences_and_in_blocks():
     assert {"benchmarks.photos", "benchmarks.samples"} <= {line.split()[0] for line in COMMANDS}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("line", COMMANDS)
 def test_the_benchmark_accepts_the_command(line, monkeypatch):
     monkeypatch.setattr(click.Path, "convert", lambda self, value, *_: value)  # the manual's paths are placeholders
@@ -44,7 +43,6 @@ def test_the_benchmark_accepts_the_command(line, monkeypatch):
         assert arguments == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("product", ["Quorate", "pfl-research"])
 def test_a_comparison_with_one_product_is_not_stored(product, tmp_path, monkeypatch):
     monkeypatch.setattr(measurement, "_alone", lambda *_: [{"product": product, "load": 0, "seconds": [1]}])

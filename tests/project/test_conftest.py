@@ -10,7 +10,7 @@ from quorate.infra.settings import Settings
 from tests.support.isolation import isolate
 from tests.support.run_budget import BUDGETS
 from tests.support.sources import ROOT
-from tests.support.tiers import few
+from tests.support.sweeps import few
 
 STARTS_RUNS = """
 import pytest

@@ -43,7 +43,6 @@ def test_a_misspelt_key_is_not_taken_for_a_refusal(monkeypatch: pytest.MonkeyPat
         feature_table.cells("fedavg")
 
 
-@pytest.mark.slow
 def test_the_page_is_up_to_date() -> None:
     written = feature_table.pages()
     assert {path: (DOCS / path).read_text() for path in written} == written, "run: make docs"

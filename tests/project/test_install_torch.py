@@ -142,7 +142,6 @@ def url_of(port: socket.socket) -> str:
     return f"http://127.0.0.1:{port.getsockname()[1]}"
 
 
-@pytest.mark.slow
 def test_make_takes_the_cpu_build_and_changes_it_when_asked(machine: Machine) -> None:
     assert "took the CPU build" in machine.make("install") and machine.installed() == CPU
     machine.make("install-cuda")
@@ -153,7 +152,6 @@ def test_make_takes_the_cpu_build_and_changes_it_when_asked(machine: Machine) ->
     assert "[2/3]" in machine.make("--always-make", "install") and machine.installed() == CPU
 
 
-@pytest.mark.slow
 def test_make_falls_back_if_the_index_refuses_and_then_keeps_that_build(machine: Machine, port: socket.socket) -> None:
     machine.set_cpu_index(url_of(port))
     assert re.search(f"{FALLS_BACK}{url_of(port)}: .*refused\n", machine.make("install"))
@@ -162,7 +160,6 @@ def test_make_falls_back_if_the_index_refuses_and_then_keeps_that_build(machine:
     assert "[2/3]" in machine.make("--always-make", "install") and machine.installed() == CUDA
 
 
-@pytest.mark.slow
 def test_an_image_takes_the_cpu_build_and_a_driver_gets_the_cuda_build(machine: Machine) -> None:
     machine.build_image()
     assert machine.installed() == CPU
@@ -171,14 +168,12 @@ def test_an_image_takes_the_cpu_build_and_a_driver_gets_the_cuda_build(machine: 
     assert machine.installed() == CUDA
 
 
-@pytest.mark.slow
 def test_a_missing_version_fails_if_it_was_chosen_and_otherwise_falls_back(machine: Machine) -> None:
     shutil.rmtree(machine.folder / "cpu/torchvision")
     assert "torch was not installed" in machine.build_image("cpu", status=2) and machine.installed() == {}
     assert re.search(f"{FALLS_BACK}.*torchvision", machine.build_image()) and machine.installed() == CUDA
 
 
-@pytest.mark.slow
 def test_a_build_that_cannot_be_imported_stays_only_if_it_was_chosen(machine: Machine) -> None:
     publish(machine.folder / "cpu", "torch", CPU["torch"], "import unpinned")
     said = machine.make("install-cpu", status=2)
@@ -187,7 +182,6 @@ def test_a_build_that_cannot_be_imported_stays_only_if_it_was_chosen(machine: Ma
     assert "cannot be imported" in machine.make("install") and machine.installed() == CUDA
 
 
-@pytest.mark.slow
 def test_the_build_for_cuda_12_replaces_the_gpu_libraries_and_stays(machine: Machine) -> None:
     index, pins = machine.folder / "cu126", "".join(f"{name}=={CUDA12[name]}\n" for name in install_torch.TORCH)
     (machine.folder / "requirements/torch-cuda12.txt").write_text(f"--index-url {machine.url}/cu126\n{pins}")

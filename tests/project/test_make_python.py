@@ -87,7 +87,6 @@ def test_a_named_python_that_cannot_work_is_refused_at_once(checkout: Checkout, 
     assert said in ours and not (checkout.folder / ".venv").exists()
 
 
-@pytest.mark.slow
 def test_python_3_15_alone_writes_secrets_and_installs_only_if_forced(checkout: Checkout) -> None:
     checkout.add_python("bin/python3", TOO_NEW)
     assert "wrote .env" in checkout.make("env")
@@ -95,7 +94,6 @@ def test_python_3_15_alone_writes_secrets_and_installs_only_if_forced(checkout: 
     assert "[3/3]" in checkout.make("install", "ANY_PYTHON=1")
 
 
-@pytest.mark.slow
 def test_a_forced_venv_stays_until_another_python_is_named(checkout: Checkout) -> None:
     package = checkout.add_venv()
     checkout.add_python(".venv/bin/python", f"{TOO_NEW}; sys.modules['pip'] = sys")
@@ -106,7 +104,6 @@ def test_a_forced_venv_stays_until_another_python_is_named(checkout: Checkout) -
     assert "rebuilding" in checkout.make("install", "PYTHON=python3")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("python", ["too new", "gone", "upgraded", "not the named one"])
 def test_a_venv_with_a_wrong_python_is_rebuilt_once(checkout: Checkout, python: str) -> None:
     package, folder = checkout.add_venv(), checkout.folder / ".venv"
@@ -126,7 +123,6 @@ def test_a_venv_with_a_wrong_python_is_rebuilt_once(checkout: Checkout, python: 
     assert "[1/3]" not in checkout.make("install", *named)
 
 
-@pytest.mark.slow
 def test_a_good_venv_outlasts_a_wrong_python(checkout: Checkout) -> None:
     package = checkout.add_venv()
     checkout.add_python("bin/python3", TOO_NEW)
@@ -149,7 +145,6 @@ def test_an_environment_of_the_user_is_never_cleared(checkout: Checkout, kind: s
     assert "not Quorate's own venv" in said and package.exists()
 
 
-@pytest.mark.slow
 def test_a_venv_elsewhere_with_only_our_packages_is_rebuilt(checkout: Checkout) -> None:
     checkout.add_venv("ours", package="dm_tree")
     checkout.add_python("ours/bin/python", TOO_NEW)

@@ -158,7 +158,6 @@ assert not any(map(importlib.util.find_spec, ["infra", "workers", "orchestrator"
 """
 
 
-@pytest.mark.slow
 def test_an_editable_install_takes_one_name_too_and_hides_no_folder_of_a_project(tmp_path: Path) -> None:
     (built,) = WheelBuilder(str(ROOT)).build(directory=str(tmp_path), versions=["editable"])
     shutil.unpack_archive(built, tmp_path / "site", "zip")

@@ -108,7 +108,6 @@ def test_without_history_the_order_is_that_of_the_names(has_git, tmp_path, monke
     assert order_files(list("cab"), read_checkout(tmp_path)) == list("abc")
 
 
-@pytest.mark.slow
 def test_both_processes_begin_with_a_changed_file_and_with_enough_time_all_tests_run(project):
     done = run_pytest(project, "-n2", "--dist=worksteal", "--changed-first", "-k", "not unwanted", FAR_AWAY)
     assert done.returncode == 0 and "16 passed" in done.stdout
@@ -117,7 +116,6 @@ def test_both_processes_begin_with_a_changed_file_and_with_enough_time_all_tests
     assert not (project / LEFT_OUT).exists()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("passes", [True, False])
 def test_the_limit_ends_a_test_that_hangs_and_keeps_the_result_of_earlier_ones(passes, tmp_path):
     (tmp_path / "test_a.py").write_text(HANGS.format(passes=passes))
@@ -129,7 +127,6 @@ def test_the_limit_ends_a_test_that_hangs_and_keeps_the_result_of_earlier_ones(p
     assert "test_first" in (tmp_path / "times.xml").read_text()
 
 
-@pytest.mark.slow
 def test_a_session_that_begins_too_late_names_its_tests(tmp_path):
     (tmp_path / "test_a.py").write_text(HANGS.format(passes=True))
     assert run_pytest(tmp_path, "-n1", "--end-at=0").returncode == 0

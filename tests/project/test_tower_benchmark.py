@@ -37,7 +37,6 @@ def test_a_ratio_is_taken_within_each_repetition() -> None:
     assert row.ratio("peer") == 0.5  # of 0.5, 2 and 0.25; the medians would give 4 / 3
 
 
-@pytest.mark.slow
 def test_the_parts_run_with_a_bundled_model(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     where = here()
     monkeypatch.setattr("benchmarks.tower.timing.here", lambda: where)
@@ -52,7 +51,6 @@ def test_the_parts_run_with_a_bundled_model(tmp_path: Path, monkeypatch: pytest.
     assert [len(row.seconds) for row in rows] == [2, 2, 2, 1]
 
 
-@pytest.mark.slow
 def test_each_model_is_scored_on_the_features_of_both_precisions(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(precisions, "SHUFFLES", 1)
     y = torch.arange(40) % 2

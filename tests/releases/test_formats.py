@@ -97,28 +97,24 @@ def test_every_recorded_model_is_compared() -> None:
     assert set(BY_MODEL.values()) <= set(MODELS)
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("runs")
 @pytest.mark.parametrize("line", BY_MODEL, ids=lambda line: line.split(" --set")[0].split(" --plugin")[0])
 def test_a_command_prints_its_model(line: str) -> None:
     assert_written_by(BY_MODEL[line], json.loads(printed(f"{line} --json")))
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("runs")
 def test_a_comparison_keeps_the_names_of_its_estimates() -> None:
     (group,) = json.loads(printed("compare plain --json"))["groups"]
     assert_recorded("commands.txt", "compare plain --json, names of estimates", group["estimates"])
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("runs")
 @pytest.mark.parametrize("line", LISTS)
 def test_a_list_keeps_its_keys_and_types(line: str) -> None:
     assert_recorded("commands.txt", f"{line} --json", shape_of(json.loads(printed(f"{line} --json"))))
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("runs")
 @pytest.mark.parametrize("line", PREDICTIONS)
 def test_a_prediction_keeps_its_keys_types_and_columns(line: str) -> None:
@@ -127,7 +123,6 @@ def test_a_prediction_keeps_its_keys_types_and_columns(line: str) -> None:
     assert_recorded("commands.txt", f"{line} --csv", [header_of(table)])
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("runs")
 def test_a_search_keeps_its_keys_and_types() -> None:
     by_text = json.loads(printed(f"search captions new amber --json --plugin {TOY}", code=1))
@@ -154,7 +149,6 @@ def test_the_tables_of_labelling_keep_their_columns(tmp_path: Path, monkeypatch:
     assert_recorded("commands.txt", "label archive", [",".join(titles[:4]), ",".join(["...", *titles[4:]])])
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("runs")
 @pytest.mark.parametrize("images", ["flags.yaml", "labels.yaml", "detailed.csv"])
 def test_the_table_of_a_review_keeps_its_columns(images: str, tmp_path: Path) -> None:
@@ -176,13 +170,11 @@ def at_north(federation: Federation, line: str) -> Any:
         return json.loads(printed(f"{line} --json"))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("line", AT_A_SITE)
 def test_a_list_at_a_site_keeps_its_keys_and_types(line: str, federation: Federation) -> None:
     assert_recorded("commands.txt", f"{line} --json, at a site", shape_of(at_north(federation, line)))
 
 
-@pytest.mark.slow
 def test_the_ledger_of_a_run_keeps_its_keys_and_types(federation: Federation) -> None:
     records = at_north(federation, "ledger joint")
     assert_written_by(list[SentRecord], records)
@@ -191,7 +183,6 @@ def test_the_ledger_of_a_run_keeps_its_keys_and_types(federation: Federation) ->
         assert_recorded("commands.txt", f"ledger joint --json, content of {what}s", shape_of(contents, {"[].clients"}))
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("runs")
 def test_an_evaluation_at_sites_prints_its_model(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     model, sites = Path("runs/flags").absolute(), Federation(tmp_path)

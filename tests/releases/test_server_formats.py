@@ -24,7 +24,7 @@ from tests.support.toys import ToyBackbone
 
 __all__ = ["runs"]
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("runs")]
+pytestmark = pytest.mark.usefixtures("runs")
 
 MODEL = "/v2/models/{name}"
 VERSION = "/v2/models/{name}/versions/{version}"

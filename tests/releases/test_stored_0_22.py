@@ -19,12 +19,10 @@ def test_a_finished_run_says_what_it_did(expected):
     stored_samples.assert_runs_say_what_they_did(expected)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("model", ["finished", "exported"])
 def test_a_run_and_its_export_answer_as_they_did(expected, model):
     stored_samples.assert_answers(model, expected["top"])
 
 
-@pytest.mark.slow
 def test_a_run_with_an_old_plugin_name_ends_as_in_its_release_and_encodes_no_image(expected):
     stored_samples.assert_ends_without_encoding(expected, "--resume", "interrupted")

@@ -21,7 +21,6 @@ def _in_the_sample(tmp_path, monkeypatch):
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("arguments", ["--resume", "data.yaml --resume"])
 def test_the_run_ends_with_its_images(arguments):
     command("run", *arguments.split(), "interrupted")

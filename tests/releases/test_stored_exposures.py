@@ -27,8 +27,6 @@ from tests.support.objectives import command
 from tests.support.small_runs import events
 from tests.support.stored_samples import unpack
 
-slow = pytest.mark.slow
-
 
 @pytest.fixture
 def expected(tmp_path, monkeypatch):
@@ -61,7 +59,6 @@ def test_the_exposures_of_a_report_become_its_first_warnings(expected):
     assert not run_folder.read_report(Path("runs/first/report.json")).warnings
 
 
-@slow
 def test_the_journal_gives_the_same_warning_and_passes_the_audit(expected, sites):
     (exposure,) = expected["exposures"]
     assert exposure in words("report", "second")
@@ -90,14 +87,12 @@ def test_a_report_with_damaged_findings_is_refused():
         run_folder.read_report(file)
 
 
-@slow
 def test_a_ledger_keeps_what_its_site_was_told(expected):
     as_site("south")
     (told,) = expected["told"]
     assert told in words("ledger") and told in words("ledger", "second")
 
 
-@slow
 def test_a_run_whose_coordinator_added_the_noise_keeps_its_hash_and_ends_with_its_last_version(expected, sites):
     stored = stored_experiment(sites.runtime(), "noisy")
     assert experiment_hash(stored) == expected["hash"]
@@ -136,7 +131,6 @@ def test_a_policy_that_demanded_the_same_members_needs_masks(written, level):
     assert Policy.model_validate({"same_members": False, "masks": True}).level == "masks"
 
 
-@slow
 @pytest.mark.usefixtures("expected")
 def test_delete_takes_the_record_of_its_run_and_no_other():
     def records():
@@ -148,7 +142,6 @@ def test_delete_takes_the_record_of_its_run_and_no_other():
     assert not leftovers.of_run("a", ["members/a-2-1700000000.000000.json"]), "that is the run a-2"
 
 
-@slow
 @pytest.mark.usefixtures("expected")
 def test_delete_at_a_site_takes_the_list_of_its_images():
     as_site("south")

@@ -52,7 +52,6 @@ def test_a_finished_run_says_what_it_did(expected: Any) -> None:
     assert "none missing" in command("audit", "finished")
 
 
-@pytest.mark.slow
 def test_each_model_of_a_run_and_of_its_export_answers_as_it_did(expected: Any) -> None:
     for whose in WHOSE:
         assert_answers_as_before("finished", whose, expected)
@@ -60,7 +59,6 @@ def test_each_model_of_a_run_and_of_its_export_answers_as_it_did(expected: Any) 
         assert_answers_as_before("exported", whose, expected)
 
 
-@pytest.mark.slow
 def test_an_interrupted_run_ends_as_in_its_release_and_encodes_no_image() -> None:
     command("run", "--resume", "interrupted")
     command("audit", "interrupted")
@@ -72,7 +70,6 @@ def test_an_interrupted_run_ends_as_in_its_release_and_encodes_no_image() -> Non
         assert (tensors[name] - tensor).norm() <= 1e-4 * tensor.norm(), name  # processors round differently
 
 
-@pytest.mark.slow
 def test_an_export_is_adapted() -> None:
     model = quorate.adapt("exported", "images/north", to="own", verbose=False)
     assert model.adaptation.parent == "finished@5" and model.classes == quorate.load("exported").classes

@@ -63,7 +63,6 @@ def test_a_finished_run_says_what_it_did(expected: Any) -> None:
     assert "none missing" in command("audit", "finished")
 
 
-@pytest.mark.slow
 def test_each_model_answers_as_it_did_without_the_cache(expected: Any) -> None:
     shutil.rmtree("cache")
     for whose in ("owners", *WHOSE):
@@ -73,7 +72,6 @@ def test_each_model_answers_as_it_did_without_the_cache(expected: Any) -> None:
     assert_answers_as_before("adapted", "adapted", expected)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_cache", [True, False])
 def test_an_interrupted_run_ends_as_in_its_release(has_cache: bool) -> None:
     if not has_cache:
@@ -90,13 +88,11 @@ def test_an_interrupted_run_ends_as_in_its_release(has_cache: bool) -> None:
         assert (tensors[name] - tensor).norm() <= tolerance * tensor.norm(), name
 
 
-@pytest.mark.slow
 def test_the_records_tell_which_images_a_model_has_learned() -> None:
     assert len(quorate.evaluate("finished", "images").seen.images) == LEARNED
     assert len(quorate.evaluate("adapted", "images/west").seen.images) == 15
 
 
-@pytest.mark.slow
 def test_a_later_run_starts_with_the_same_folds_and_their_scores(expected: Any) -> None:
     changes = {"start_from": "finished", "seed": 3, "rounds": {"versions": 1}}
     shutil.copy("runs/finished/experiment.yaml", "later.yaml")

@@ -41,10 +41,6 @@ OUTDATED = dict.fromkeys(PRIVATE, EARLIER_SOLVER) | {"0.39-masked": MASKED_FOLDS
 """The simulations that cannot go on, and what they would need."""
 
 
-def slow_but(names, *fast):
-    return [name if name in fast else pytest.param(name, marks=pytest.mark.slow) for name in names]
-
-
 def without_private(names):
     return [name for name in names if name not in PRIVATE]
 
@@ -66,7 +62,7 @@ def test_all_runs_are_listed(tmp_path, monkeypatch):
     assert listed == {f"{name}-{kind}": end for name in FILES for kind, end in ends.items()}
 
 
-@pytest.mark.parametrize("name", slow_but(FILES, "plain", "0.39"))
+@pytest.mark.parametrize("name", FILES)
 def test_a_run_has_its_report_its_audit_and_its_model(expected, name):
     for run in (f"{name}-finished", f"{name}-interrupted"):
         assert_says(json.loads(command("report", run, "--json")), expected["runs"][run]["report"])
@@ -95,7 +91,6 @@ def test_an_interrupted_run_goes_on_by_name_and_by_file_and_ends_as_it_did_then(
     torch.testing.assert_close(*candidates, rtol=1e-3, atol=5e-4)  # those with a small penalty magnify the rounding
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("how", ["--resume", "{}.yaml --name"])
 @pytest.mark.parametrize("name", OUTDATED)
 def test_an_interrupted_run_that_needs_a_deleted_behaviour_ends_with_its_last_version(expected, name, how):
@@ -148,7 +143,7 @@ def test_a_file_from_which_a_key_was_deleted_does_not_continue_a_run(expected, n
         quorate.run(f"{name}.yaml", name=f"{name}-interrupted")
 
 
-@pytest.mark.parametrize("name", slow_but(["plain", "0.3", "0.4", "0.39"], "0.3"))
+@pytest.mark.parametrize("name", ["plain", "0.3", "0.4", "0.39"])
 def test_a_run_that_starts_from_a_stored_one_keeps_its_split(expected, name):
     """Under "0.3" an image and its copy can be in two parts. Both then go where the model has seen the most."""
     values = yaml.safe_load(Path(f"{name}.yaml").read_text())
@@ -169,13 +164,11 @@ def test_the_sample_has_a_split_that_ignores_copies(tmp_path, monkeypatch):
     assert split_of("0.3-finished") != split_of("0.4-finished")
 
 
-@pytest.mark.slow
 def test_an_export_answers_as_it_did(tmp_path, monkeypatch):
     expected = open_sample(SAMPLE, tmp_path, monkeypatch)
     assert_answers("exported", expected["exported"])
 
 
-@pytest.mark.slow
 def test_labelling_goes_on_with_its_table_and_its_batch(tmp_path, monkeypatch):
     expected = open_sample(SAMPLE, tmp_path, monkeypatch)
     table = Path("archive/labels.csv")
@@ -186,7 +179,7 @@ def test_labelling_goes_on_with_its_table_and_its_batch(tmp_path, monkeypatch):
         assert row["sha256"] == hashlib.sha256((table.parent / old["path"]).read_bytes()).hexdigest()
 
 
-@pytest.mark.parametrize("name", slow_but(SITES, "0.39"))
+@pytest.mark.parametrize("name", SITES)
 def test_a_run_at_sites_has_its_report_its_model_and_its_ledger(name, tmp_path, monkeypatch):
     run = open_sites(name, tmp_path, monkeypatch)
     assert_says(json.loads(command("report", "r", "--json")), run.expected["report"])
@@ -194,8 +187,8 @@ def test_a_run_at_sites_has_its_report_its_model_and_its_ledger(name, tmp_path, 
     assert_says(json.loads(command("ledger", "--data", "north.yaml", "--json")), run.expected["ledger"])
 
 
-@pytest.mark.parametrize("by", slow_but(["file", "name"], "file"))
-@pytest.mark.parametrize("name", slow_but(without_private(SITES), "plain"))
+@pytest.mark.parametrize("by", ["file", "name"])
+@pytest.mark.parametrize("name", without_private(SITES))
 def test_a_run_at_sites_ends_as_it_did_then_without_a_new_approval_or_a_second_charge(name, by, tmp_path, monkeypatch):
     run = open_sites(name, tmp_path, monkeypatch)
     experiment = run.experiment if by == "file" else stored_experiment(run.sites.runtime(), "r")
@@ -209,7 +202,6 @@ def test_a_run_at_sites_ends_as_it_did_then_without_a_new_approval_or_a_second_c
     assert_answers("r", run.expected["resumed_top"], str(tmp_path / IMAGE))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("by", ["file", "name"])
 @pytest.mark.parametrize("name", PRIVATE)
 def test_a_private_run_at_sites_ends_with_its_last_version_under_the_same_approval(name, by, tmp_path, monkeypatch):

@@ -22,8 +22,6 @@ from tests.support.stored_format_11 import assert_answers, assert_says, fail_if_
 from tests.support.stored_format_12 import FILES, IMAGE, SAMPLE, open_simulations, open_sites
 from tests.support.stored_samples import open_sample
 
-slow = pytest.mark.slow
-
 
 @pytest.fixture
 def expected(tmp_path, monkeypatch):
@@ -59,7 +57,6 @@ def spending(site):
     return list(map(spent, json.loads(command("ledger", "--data", f"{site}.yaml", "--json"))))
 
 
-@slow
 @pytest.mark.parametrize("name", FILES)
 def test_a_run_has_its_report_its_audit_and_its_model(expected, name):
     for run in (f"{name}-finished", f"{name}-interrupted"):
@@ -68,7 +65,6 @@ def test_a_run_has_its_report_its_audit_and_its_model(expected, name):
         assert_answers(run, expected["runs"][run]["top"], IMAGE)
 
 
-@slow
 @pytest.mark.parametrize("name", FILES)
 def test_an_interrupted_run_ends_as_it_did_then(expected, name):
     run, then = f"{name}-interrupted", expected["resumed"][name]
@@ -82,7 +78,6 @@ def test_an_interrupted_run_ends_as_it_did_then(expected, name):
         assert_answers(run, expected["runs"]["default-finished"]["top"], IMAGE)
 
 
-@slow
 @pytest.mark.usefixtures("expected")
 @pytest.mark.parametrize("name", FILES)
 def test_a_run_that_starts_from_a_stored_one_keeps_the_side_of_every_image(name):
@@ -102,13 +97,11 @@ def test_the_cache_has_its_listings_and_its_thumbnails():
     assert Thumbnails(Path("cache")).sketches(gone).keys() == gone.keys()
 
 
-@slow
 def test_an_export_answers_as_it_did(tmp_path, monkeypatch):
     expected = open_sample(SAMPLE, tmp_path, monkeypatch)
     assert_answers("exported", expected["exported"], IMAGE)
 
 
-@slow
 def test_labelling_goes_on_with_its_table_and_its_batch(expected):
     before = rows_of(Path("archive/labels.csv"))
     with pytest.warns(UserWarning, match="patients"):
@@ -116,7 +109,6 @@ def test_labelling_goes_on_with_its_table_and_its_batch(expected):
     assert rows_of(Path("archive/labels.csv")) == before
 
 
-@slow
 def test_runs_at_sites_have_their_reports_their_models_and_their_ledgers(stored):
     for run, then in stored.expected["runs"].items():
         assert_says(json.loads(command("report", run, "--json")), then["report"])
@@ -125,7 +117,6 @@ def test_runs_at_sites_have_their_reports_their_models_and_their_ledgers(stored)
         assert_says(json.loads(command("ledger", "--data", f"{site}.yaml", "--json")), then)
 
 
-@slow
 @pytest.mark.parametrize("by", ["file", "name"])
 def test_a_run_at_sites_ends_with_the_same_sides_and_without_a_second_charge(stored, by):
     before = {site: sides_at(site, "r") for site in SITES}
@@ -137,7 +128,6 @@ def test_a_run_at_sites_ends_with_the_same_sides_and_without_a_second_charge(sto
         assert_says(spending(site), list(map(spent, then)))
 
 
-@slow
 def test_a_run_at_sites_that_starts_from_a_stored_one_keeps_its_sides_and_its_spending(stored):
     experiment = read(stored.values | {"start_from": "finished"}, "next", {})
     assert stored.sites.run(experiment, name="next", watch=fail_if_paused).report.status == "finished"

@@ -25,13 +25,11 @@ def test_a_finished_run_says_what_it_did(expected):
     stored_samples.assert_runs_say_what_they_did(expected)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("model", ["finished", "exported"])
 def test_a_run_and_its_export_answer_as_they_did(expected, model):
     stored_samples.assert_answers(model, expected["top"])
 
 
-@pytest.mark.slow
 def test_a_run_goes_on_with_and_without_the_file_of_init_and_ends_as_in_its_release(expected):
     stored_samples.resume_until("interrupted", 3)
     stored_samples.assert_ends_without_encoding(expected, "images.yaml", "--resume", "interrupted")

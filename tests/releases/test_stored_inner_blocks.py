@@ -62,7 +62,6 @@ def test_an_export_predicts_what_its_run_did(whose: str, options: tuple[str, ...
     np.testing.assert_allclose(found, expected["probabilities"][whose], atol=1e-3)
 
 
-@pytest.mark.slow
 def test_an_export_is_adapted() -> None:
     model = quorate.adapt("exported", "images/north", to="own", verbose=False)
     assert model.adaptation.parent == "finished@5" and model.classes == quorate.load("exported").classes
@@ -70,13 +69,11 @@ def test_an_export_is_adapted() -> None:
     assert scores.sha256 != scores.other.sha256 and scores.scores.accuracy.value > 0.9
 
 
-@pytest.mark.slow
 def test_a_finished_run_is_exported_again(expected: Any) -> None:
     command("export", "finished", "--to", "again")  # which checks its load.py
     np.testing.assert_allclose(predicted("again", *expected["images"]), expected["probabilities"]["owners"], atol=1e-3)
 
 
-@pytest.mark.slow
 def test_an_interrupted_run_ends_as_in_its_release() -> None:
     command("run", "--resume", "interrupted")
     command("audit", "interrupted")

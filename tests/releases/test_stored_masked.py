@@ -17,8 +17,6 @@ from tests.support.objectives import command
 from tests.support.small_runs import events
 from tests.support.stored_masked_runs import RUNS, RUNS_OF_0_38, open_masked_run
 
-pytestmark = pytest.mark.slow
-
 
 def probabilities(top):
     return {rank["class"]: rank["probability"] for rank in top}

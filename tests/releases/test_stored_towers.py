@@ -18,7 +18,6 @@ from quorate.orchestrator.experiment.loader import read_experiment
 from tests.support.objectives import command
 from tests.support.stored_samples import unpack
 
-pytestmark = pytest.mark.slow
 AT_SITES = ("data=null", "sites=[north, south]")
 
 

@@ -14,8 +14,6 @@ from tests.support.embedded import run
 from tests.support.small_runs import events, small
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.slow
-
 SLOW = "noisy-1"
 ROUNDS = {"versions": 10, "in_flight": 4, "quorum": 3, "floor": 2, "grace_s": 0, "min_updates": 2, "keep_latest": True}
 ZOOPFL = {"pretrain_versions": 2, "pretrain_epochs": 1, "latent": 4}

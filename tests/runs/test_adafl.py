@@ -16,7 +16,7 @@ from quorate.schemas.messages import ALL
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run, stopped
 from tests.support.small_runs import SLOW, SYNC, events, small
-from tests.support.tiers import Sweep
+from tests.support.sweeps import Sweep
 from tests.support.toys import paint
 
 RAW = load("quorate.learning.codecs", Choice(name="raw"))

@@ -87,7 +87,6 @@ def test_a_few_labels_mend_the_model_and_the_command_says_so(joint):
     assert max(map(len, said.splitlines())) <= 80
 
 
-@pytest.mark.slow
 def test_the_result_has_no_flag_and_no_promise_of_its_parent_and_its_card_names_the_parent(own, joint):
     image = next(Path("later").rglob("*.png"))
     assert None not in joint.answers(image)[0].values()
@@ -102,7 +101,6 @@ def test_the_result_has_no_flag_and_no_promise_of_its_parent_and_its_card_names_
         trained("next", start_from="own")
 
 
-@pytest.mark.slow
 def test_evaluate_knows_the_images_of_the_run_and_of_the_adaptation(own):
     assert len(quorate.evaluate("own", "few").seen.images) == 15
     assert len(quorate.evaluate(shutil.copy("own/adapter.safetensors", "lone.safetensors"), "few").seen.images) == 15
@@ -110,7 +108,6 @@ def test_evaluate_knows_the_images_of_the_run_and_of_the_adaptation(own):
     assert quorate.evaluate("own", "images").seen.images == quorate.evaluate("joint", "images").seen.images != ()
 
 
-@pytest.mark.slow
 def test_an_adapted_model_takes_a_new_class_and_works_without_quorate_and_without_the_run(own, monkeypatch, capsys):
     draw("more", 5, classes=("amber", "blue", "violet"), stain=STAIN)
     Path("vit").rename("gone")
@@ -138,7 +135,6 @@ def test_an_adapted_model_takes_a_new_class_and_works_without_quorate_and_withou
     assert capsys.readouterr().out.split()[1] == "violet"
 
 
-@pytest.mark.slow
 def test_one_image_changes_no_answer_and_is_too_few_to_compare(joint, capsys):
     model = quorate.adapt(joint, draw("single", 1, classes=["green"], stain=STAIN), to="one")
     files = sorted(Path("later").rglob("*.png"))
@@ -146,7 +142,6 @@ def test_one_image_changes_no_answer_and_is_too_few_to_compare(joint, capsys):
     assert model.adaptation.check is None and "too few images" in capsys.readouterr().err
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("choice", [{"group": "visitors"}, {"client": "north-0"}], ids=["visitors", "personal"])
 def test_any_model_of_a_run_can_be_the_parent(joint, choice, tmp_path):
     parent = quorate.load("joint", **choice)
@@ -156,7 +151,6 @@ def test_any_model_of_a_run_can_be_the_parent(joint, choice, tmp_path):
     assert ("of the owner `north-0`" in (tmp_path / "own/README.md").read_text("utf-8")) == ("client" in choice)
 
 
-@pytest.mark.slow
 def test_a_class_without_images_is_not_lost_and_the_command_says_what_it_still_takes(joint, capsys):
     model = quorate.adapt(joint, draw("two", 6, classes=["amber", "green"], stain=STAIN), to="without-blue")
     blue = sorted(Path("later/blue").iterdir())
@@ -165,13 +159,11 @@ def test_a_class_without_images_is_not_lost_and_the_command_says_what_it_still_t
     assert taken and f"still takes {taken} of your 12 images for blue" in capsys.readouterr().err
 
 
-@pytest.mark.slow
 def test_another_method_is_adapted_too(tmp_path):
     parent = trained("fedclip", method="fedclip", model={"backbone": "tiny"})
     assert accuracy(quorate.adapt(parent, "few", to=tmp_path / "own", verbose=False)) > max(0.8, accuracy(parent))
 
 
-@pytest.mark.slow
 def test_a_model_that_cannot_be_adapted_is_refused_with_the_cause(tmp_path):
     backbone = {"name": "open_clip", "params": {"weights": str(Path("vit").absolute())}}
     lora = {"name": "fedavg", "params": {"adapter": "lora"}}
@@ -183,7 +175,6 @@ def test_a_model_that_cannot_be_adapted_is_refused_with_the_cause(tmp_path):
     assert not (tmp_path / "own").exists()
 
 
-@pytest.mark.slow
 def test_wrong_too_many_and_truncated_images(joint, tmp_path, monkeypatch, capsys):
     with pytest.raises(ConfigError, match="exists already"):
         quorate.adapt(joint, "few", to="later")
@@ -202,7 +193,6 @@ def test_wrong_too_many_and_truncated_images(joint, tmp_path, monkeypatch, capsy
         quorate.adapt(joint, "few", to=tmp_path / "other")
 
 
-@pytest.mark.slow
 def test_evaluate_names_both_models_and_leads_from_an_adapted_one_to_serve(own):
     done = command("evaluate", "own", "later", "--against", "joint")
     assert "first: joint@4 (adapted)" in done.stdout and "other: joint@4" in done.stdout
@@ -210,13 +200,11 @@ def test_evaluate_names_both_models_and_leads_from_an_adapted_one_to_serve(own):
     assert "owners that trained it" in command("evaluate", "joint", "later").stderr
 
 
-@pytest.mark.slow
 def test_serve_says_that_a_model_is_adapted(own, monkeypatch):
     monkeypatch.setattr("uvicorn.Server.run", lambda *_: None)
     assert "serving joint, version 4, adapted, at" in command("serve", "own", "--port", "0").stdout
 
 
-@pytest.mark.slow
 def test_export_and_adapt_show_their_stage(joint, monkeypatch):
     shown, leave = [], Status.__exit__
     monkeypatch.setattr(Status, "__exit__", lambda self, *error: (shown.append(self.text), leave(self, *error))[1])

@@ -13,8 +13,6 @@ from quorate.schemas.errors import ConfigError
 from quorate.use.adapting.shares import class_shares
 from tests.support.site_federation import command
 
-pytestmark = pytest.mark.slow
-
 COLOURS = {"boat": (120, 120, 120), "fish": (150, 110, 110)}
 FOLDERS = {"data/north": (94, 6), "data/south": (94, 6), "few": (94, 6), "new": (282, 18), "five": (5, 5)}
 

@@ -37,7 +37,6 @@ def sets(*overrides):
     return [f"--set={override}" for override in overrides]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("command", ["check", "run", "submit"])
 def test_a_pipe_and_a_terminal_get_each_value_that_cannot_be_used(command, quorate, file, tmp_path):
     words = [command, file.name, *sets(*WITHOUT_EFFECT, "rounds.refill=at_arrival")]

@@ -11,8 +11,6 @@ from quorate.cli.app import quorate as cli
 from tests.support import fork_server
 from tests.support.site_images import write_site_images
 
-pytestmark = pytest.mark.slow
-
 OLD = b"of an earlier call"
 
 

@@ -93,7 +93,6 @@ def test_a_run_stops_early_at_the_same_version_wherever_it_is_killed(images, tmp
         assert facts(resumed(made, tmp_path / str(place), place, after)) == facts(undisturbed), place
 
 
-@pytest.mark.slow
 def test_a_run_stops_early_only_when_the_update_of_a_slow_owner_is_in_its_model(images, tmp_path):
     (tmp_path / "trace.json").write_text('{"flat-0": 6.5}')
     simulate = {"latency": {"name": "trace", "params": {"file": tmp_path / "trace.json"}}}

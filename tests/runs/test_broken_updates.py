@@ -12,7 +12,6 @@ from tests.support.hospitals import BACKBONE, SITES, Federation
 from tests.support.toys import paint
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_masks", [False, True])
 def test_a_broken_update_stays_out_of_the_model_also_after_a_crash(tmp_path, monkeypatch, sweep, has_masks):
     def broken(self, sums):

@@ -21,7 +21,7 @@ from quorate.schemas.run_records import Commit
 from tests.support.crashes import assert_survives_crashes, operations
 from tests.support.embedded import Fuse, Killed, run, stopped
 from tests.support.small_runs import SLOW, SYNC, small
-from tests.support.tiers import Sweep
+from tests.support.sweeps import Sweep
 from tests.support.toys import paint
 
 

@@ -120,13 +120,11 @@ def relative_shift(root: Path, case: str) -> float:
     return shift(without, planted) / CANARIES / coordinator.mu
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 def test_a_canary_shifts_the_updates_no_further_than_the_accountant_says(case: str, tmp_path: Path) -> None:
     assert relative_shift(tmp_path, case) < MARGIN
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 def test_that_fails_if_the_noise_is_halved(case: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     whole = noise.gaussian

@@ -24,8 +24,6 @@ from tests.support.objectives import command
 from tests.support.scenes import draw_scenes
 from tests.support.sum_observer import Observer
 
-slow = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def table(tmp_path_factory):
@@ -86,7 +84,6 @@ def test_two_rounds_beat_zero_shot(healthy):
     assert report.accuracy.mean > fmean(report.accuracy.zero_shot.values()) + 0.05
 
 
-@slow
 @pytest.mark.parametrize("masks", [False, True])
 @pytest.mark.parametrize("trouble", ["slow", "late", "restart"])
 def test_a_delay_changes_nothing(healthy, sites, sums, masks, trouble):
@@ -102,14 +99,12 @@ def test_a_delay_changes_nothing(healthy, sites, sums, masks, trouble):
     torch.testing.assert_close(sums[-1], healthy[1], atol=1e-5, rtol=1e-5)
 
 
-@slow
 def test_the_pairs_of_a_site_that_dies_after_round_1_stay_in_the_model(sites, sums):
     sites.troubles = [Trouble("south", "train", 1, inf)]
     assert sites.run(joint()).report.status == "finished"
     assert (sums[-1][TRAIN][-1], sums[-1][GAINS][0, 0]) == (160, 60)
 
 
-@slow
 def test_masked_moments_are_summed_once_and_every_sum_has_the_slow_site(sites, monkeypatch):
     observer, sites.seconds = Observer(monkeypatch), {"west": 20}
     sites.run(joint(secure_aggregation=True))
@@ -118,7 +113,6 @@ def test_masked_moments_are_summed_once_and_every_sum_has_the_slow_site(sites, m
     assert observer.exposed() == set()
 
 
-@slow
 def test_a_site_that_keeps_its_validation_images_out_of_sums_sends_none(sites):
     sites.settings["west"]["policy"] = {"cross_validation": False}
     report = sites.run(joint()).report
@@ -134,7 +128,6 @@ def test_privacy_and_patience_are_refused_and_a_single_version_is_warned_of():
     assert any("learns nothing" in warning for warning in plan(joint(rounds={"versions": 1})).warnings)
 
 
-@slow
 @pytest.mark.parametrize("chosen", [None, 0])
 def test_the_result_says_if_zero_shot_has_stayed(table, tmp_path, monkeypatch, chosen):
     monkeypatch.chdir(tmp_path)
@@ -143,7 +136,6 @@ def test_the_result_says_if_zero_shot_has_stayed(table, tmp_path, monkeypatch, c
     assert ("scores of zero-shot" in " ".join(command("run", "e.yaml").split())) == (chosen is None)
 
 
-@slow
 def test_no_file_of_a_model_that_stays_zero_shot_has_learned_anything(table, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(cca, "choose", lambda _: None)
@@ -153,7 +145,6 @@ def test_no_file_of_a_model_that_stays_zero_shot_has_learned_anything(table, tmp
     assert len(files) > 1 and not any(tensor.any() for file in files for tensor in load_file(file).values())
 
 
-@slow
 def test_a_site_with_very_few_test_images_is_named_beside_the_recall_of_the_others(healthy, sites, table):
     title, *rows = table.with_stem("east").read_text().splitlines()
     few = table.with_stem("few")

@@ -53,7 +53,6 @@ def parted(rows):
     return [row for row in rows if row["split"] != "test"], [row for row in rows if row["split"] == "test"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("column", "measure"), [("label", "accuracy"), ("labels", "AUC"), ("caption", "recall")])
 def test_the_central_score_is_that_of_evaluate_and_changes_no_other(rows, column, measure):
     own, test = parted(rows)
@@ -76,7 +75,6 @@ def test_the_central_score_is_that_of_evaluate_and_changes_no_other(rows, column
     assert f"{100 * central.value:.1f} %" in command("report", result.name)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("column", ["label", "labels", "caption"])
 def test_a_test_set_that_every_owner_gets_counts_once(rows, column):
     own, test = parted(rows)
@@ -103,7 +101,6 @@ def test_a_test_set_that_every_owner_gets_counts_once(rows, column):
     assert [f"({len(test)})" in text for text in set(shared.warnings) - set(divided.warnings)].count(True) == 1
 
 
-@pytest.mark.slow
 def test_train_and_init_take_a_central_test(rows, capsys):
     own, test = parted(rows)
 

@@ -79,7 +79,6 @@ def test_a_model_with_another_backbone_encodes_a_few_files_itself(run, files, tm
     torch.testing.assert_close(joint.probabilities(torch.tensor([len(files)])), torch.full((1, 3), 1 / 3))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("inner_blocks", [False, True])
 def test_an_export_takes_features_with_statistics_whether_it_needs_them_or_not(inner_blocks, files, tmp_path):
     save_with_inner_blocks(tmp_path / "vit", embed_dim=8)
@@ -92,7 +91,6 @@ def test_an_export_takes_features_with_statistics_whether_it_needs_them_or_not(i
     assert on_archive(model, model.classifier.features, files).most == (MOST_ENCODED if inner_blocks else MOST_SCORED)
 
 
-@pytest.mark.slow
 def test_a_model_with_a_tuned_tower_reads_the_files(files, tmp_path):
     model = opened(trained(tmp_path, method={"name": "lora"}, model={"backbone": {"name": "tiny"}}))
     joint = on_archive(model, model.classifier.features, files)

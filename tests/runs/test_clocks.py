@@ -15,7 +15,7 @@ from quorate.schemas.experiment import Experiment
 from tests.support.crashes import NEVER
 from tests.support.embedded import Fuse, Killed, ignore, runtime
 from tests.support.small_runs import SYNC, small
-from tests.support.tiers import Sweep
+from tests.support.sweeps import Sweep
 from tests.support.toys import paint
 
 

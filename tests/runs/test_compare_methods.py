@@ -104,7 +104,6 @@ def conditions(run):
     return tested, totals.described.test_images, rule, {e.facts["counted"] for e in events if e.event == "closed"}
 
 
-@pytest.mark.slow
 def test_all_methods_get_the_same_owners_test_images_and_rounds(plugin):
     methods = ["fedavg", "logistic", plugin()]
     alone = [conditions(quorate.run(EXPERIMENT, method=method, verbose=False).name) for method in methods]
@@ -119,7 +118,6 @@ def test_all_methods_get_the_same_owners_test_images_and_rounds(plugin):
     assert all(row["headline_low"] < row["headline"] < row["headline_high"] for row in found.differences)
 
 
-@pytest.mark.slow
 def test_baselines_and_parameters_are_compared_under_a_written_rule():
     methods = ["fedavg", {"name": "fedavg", "params": {"epochs": 3}}, "zero_shot", "centralised", "gda"]
     found = compare(methods, rounds={"quorum": 3})
@@ -153,7 +151,6 @@ def test_what_cannot_be_compared_is_refused_before_the_first_run(methods, change
     assert not launched
 
 
-@pytest.mark.slow
 def test_the_same_call_continues_after_an_interruption(launched, monkeypatch):
     launch = launcher.launch
 
@@ -170,7 +167,6 @@ def test_the_same_call_continues_after_an_interruption(launched, monkeypatch):
     assert compare(["fedavg"], seeds=3).groups == found.groups and len(launched) == 4
 
 
-@pytest.mark.slow
 def test_a_run_is_repeated_if_its_settings_images_labels_or_code_have_changed(plugin, launched):
     def repeated(source=PLUGIN, **changes):
         launched.clear()
@@ -187,7 +183,6 @@ def test_a_run_is_repeated_if_its_settings_images_labels_or_code_have_changed(pl
     assert repeated() == ["zero_shot", "Mine"]
 
 
-@pytest.mark.slow
 def test_runs_of_an_edited_plugin_are_not_averaged(plugin):
     sources = (PLUGIN, PLUGIN, PLUGIN.replace("return 1 *", "return -1 *"))
     runs = [quorate.run(EXPERIMENT, method=plugin(text), seed=seed, verbose=False) for seed, text in enumerate(sources)]
@@ -199,7 +194,6 @@ def test_runs_of_an_edited_plugin_are_not_averaged(plugin):
     )
 
 
-@pytest.mark.slow
 def test_a_run_whose_plugin_was_edited_before_it_resumed_is_not_averaged(plugin, monkeypatch):
     def interrupted(name, seed, then):
         with monkeypatch.context() as patch:
@@ -243,7 +237,6 @@ def test_an_experiment_needs_the_flag_for_each_method(words):
     assert isinstance(error, ConfigError) and "--method" in str(error)
 
 
-@pytest.mark.slow
 def test_a_failed_run_does_not_count_and_ends_the_command_with_1():
     words = ("--method", "zero_shot", "--method", "fedavg", "--seeds", "4..4", "--set", "simulate={dropout: 0.999}")
     done = command("compare", "study.yaml", *words, "--json", "--to", "results")
@@ -252,7 +245,6 @@ def test_a_failed_run_does_not_count_and_ends_the_command_with_1():
     assert found["groups"][1]["estimates"] == {} and not found["differences"]
 
 
-@pytest.mark.slow
 def test_the_files_have_the_tables_and_curves_of_both_tests():
     paint(Path("central"), domains=("flat", "noisy", "striped", "other"), per_class=12)
     central = {"test": {"name": "folder", "params": {"root": "central/other"}}}
@@ -272,7 +264,6 @@ def test_the_files_have_the_tables_and_curves_of_both_tests():
     assert page.index("<table") < page.index("Note:") < page.index("<svg")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("objective", "measure"), [("multi_label", "AUC"), ("captions", "recall")])
 def test_several_labels_and_captions_are_compared_by_their_own_measure(objective, measure):
     experiment = scenes_experiment(draw_scenes(Path.cwd(), 96), objective, versions=2)
@@ -289,7 +280,6 @@ def test_several_labels_and_captions_are_compared_by_their_own_measure(objective
     assert first_plot[trained["run"]][2] == pytest.approx(trained["headline" if measure == "AUC" else "recall"])
 
 
-@pytest.mark.slow
 def test_a_recall_among_each_owner_s_images_is_not_set_against_one_among_all():
     experiment = scenes_experiment(draw_scenes(Path.cwd(), 96), "captions", versions=1)
     found = quorate.compare(experiment, methods=["zero_shot", "local_only"], seeds=1, verbose=False)

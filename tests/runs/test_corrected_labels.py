@@ -7,8 +7,6 @@ import pytest
 import quorate
 from tests.support.layouts import photos
 
-pytestmark = pytest.mark.slow
-
 
 def test_a_run_that_goes_on_says_that_it_keeps_the_old_labels(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]

@@ -9,7 +9,7 @@ from quorate.schemas.report import Report
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import Fuse, Killed, run
 from tests.support.small_runs import MODES, in_mode, small
-from tests.support.tiers import Sweep
+from tests.support.sweeps import Sweep
 from tests.support.toys import paint
 
 

@@ -53,7 +53,6 @@ def images_tested(outcome):
     return {e.client: e.facts["examples"] for e in outcome.events if e.event == "evaluated"}
 
 
-@pytest.mark.slow
 def test_no_score_comes_from_a_model_that_has_learned_the_image():
     method = {"name": "logistic", "params": {"penalties": [1e-4], "whitened_penalties": [], "priors": [0]}}
     result = run("memory", noise("images", 24), method=method, evaluate={"personal": True}, rounds={"versions": 15})
@@ -69,7 +68,6 @@ def test_no_score_comes_from_a_model_that_has_learned_the_image():
     assert sum(picture.is_right for picture in pictures) <= 8 and "without the fold" in pictures[0].model
 
 
-@pytest.mark.slow
 def test_a_later_run_tests_all_images_again_and_no_score_inherits_them():
     """A prior of 1 with this penalty keeps what a model starts from. Version 0 has the scores of the earlier run."""
     memory = {"penalties": [1e-4], "whitened_penalties": [], "priors": [0]}
@@ -86,7 +84,6 @@ def test_a_later_run_tests_all_images_again_and_no_score_inherits_them():
     assert run("guessed", "images", start_from="first", method=keeping, **changes).accuracy < 0.7
 
 
-@pytest.mark.slow
 def test_commands_know_what_the_delivered_model_has_learned():
     tiny = {"model": {"backbone": "tiny"}, "evaluate": JOINT_ONLY}
     run("first", noise("images", 20), **tiny)
@@ -105,7 +102,6 @@ def test_commands_know_what_the_delivered_model_has_learned():
     assert len(quorate.evaluate("exported", "images").seen.images) == 60
 
 
-@pytest.mark.slow
 def test_an_error_rate_is_certified_on_images_outside_the_folds():
     paint(Path("images"), domains=("flat", "noisy"), per_class=25)
     changes = {"model": {"backbone": TOY}, "evaluate": JOINT_ONLY | {"error_rate": 0.2}}
@@ -136,7 +132,6 @@ def test_the_key_is_off_and_refused_where_a_run_needs_its_split(changes):
         plan(parsed.with_all_labels(True))
 
 
-@pytest.mark.slow
 def test_the_personal_model_that_an_owner_keeps_is_tuned_on_all_its_images(monkeypatch):
     tuned_on, adapt = [], alone.adapt
     monkeypatch.setattr(alone, "adapt", lambda *given, **more: tuned_on.append(len(given[3])) or adapt(*given, **more))
@@ -144,7 +139,6 @@ def test_the_personal_model_that_an_owner_keeps_is_tuned_on_all_its_images(monke
     assert tuned_on == [2, 2, 2, 2, 2, 10] * 2
 
 
-@pytest.mark.slow
 def test_an_owner_with_one_or_two_patients_is_compared_too():
     paint(Path("images"), domains=("flat", "noisy", "striped"))
     patients = {"flat": 1, "noisy": 2, "striped": 10}
@@ -157,7 +151,6 @@ def test_an_owner_with_one_or_two_patients_is_compared_too():
     assert len(benefit.clients) == 3 and benefit.clients["flat-0"].margin > benefit.clients["striped-0"].margin
 
 
-@pytest.mark.slow
 def test_a_run_with_late_owners_ends_the_same_after_a_crash(tmp_path, sweep):
     rounds = QUORUM | {"versions": 4, "staleness": {"name": "constant"}}
     asked = small(paint(tmp_path / "images"), rounds=rounds, simulate=SLOW, evaluate={"alone": False}, **ALL_LABELS)
@@ -170,7 +163,6 @@ def test_sites_test_each_image_once(tmp_path):
     assert SiteRecords(tmp_path / "north/private").read("plain").folds  # which `evaluate` and `start_from` read
 
 
-@pytest.mark.slow
 def test_a_site_that_joins_late_gets_folds_too(tmp_path, monkeypatch):
     monkeypatch.setattr(late_site, "ROUNDS", late_site.ROUNDS | {"staleness": {"name": "constant"}})
     outcome = late_site.go(tmp_path, paint(tmp_path / "images"), **ALL_LABELS)
@@ -206,7 +198,6 @@ def test_an_approval_without_the_key_keeps_the_split_and_one_that_is_revoked_sto
     assert report.version == 2 and "no longer allows cross-validation" in " ".join((report.reason, *report.warnings))
 
 
-@pytest.mark.slow
 def test_privacy_per_image_trains_on_the_validation_images_and_tests_on_the_same_ones():
     paint(Path("images"), domains=("flat", "noisy"), per_class=20)
     changes = {"privacy": {"epsilon": 3, "unit": "image"}, "model": {"backbone": TOY}}

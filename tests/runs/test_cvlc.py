@@ -9,7 +9,7 @@ from quorate.schemas.experiment import Experiment
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run
 from tests.support.small_runs import QUORUM, SLOW, SYNC, events, small
-from tests.support.tiers import Sweep
+from tests.support.sweeps import Sweep
 from tests.support.toys import paint
 
 BUFFERED = {"versions": 8, "in_flight": 4, "quorum": 2, "floor": 1, "refill": "at_arrival", "max_staleness": 6}

@@ -112,7 +112,6 @@ def test_an_owner_that_lacks_a_class_keeps_its_own_names(kind: str, classes: Any
     assert labels(owners, classes) == [*CLASSES, *CLASSES[1:]]
 
 
-@pytest.mark.slow
 def test_a_run_on_the_datasets_of_timm_counts_each_class_rightly(capsys: pytest.CaptureFixture[str]) -> None:
     owners = {name: ImageDataset(draw(name, own, 5)) for name, own in (("north", CLASSES), ("south", CLASSES[1:]))}
     quorate.train(owners, classes=CLASSES, **QUICK | {"verbose": True})
@@ -216,7 +215,6 @@ def test_two_spellings_are_noticed_between_owners_and_in_the_test_set() -> None:
         quorate.train({"north": pairs("oak tree", "elm")}, test=pairs("oak_tree"))
 
 
-@pytest.mark.slow
 def test_rename_keeps_upper_and_lower_case_apart_in_a_run() -> None:
     rename = {"A": "capital A", "B": "capital B"}
     result = quorate.train({"north": pairs(*[0, 1, 2, 3] * 5)}, classes=[*"ABab"], rename=rename, **QUICK)

@@ -27,7 +27,6 @@ RUNS = {
 }
 TIMED = dict.fromkeys(("east", "north", "west"), 2.0)
 """With such tasks, the run notices that south is offline before it reaches the versions that it keeps for south."""
-NAMES = [pytest.param(name, marks=[pytest.mark.slow] * ("masked" in name)) for name in RUNS]
 
 
 @pytest.fixture
@@ -41,7 +40,7 @@ def away(sites, seconds, changes, kind="train", base=1):
     return sites.run(joint(**changes), watch=seen.append), seen
 
 
-@pytest.mark.parametrize("name", NAMES)
+@pytest.mark.parametrize("name", RUNS)
 def test_the_others_deliver_a_model_at_once_and_end_when_it_has_not_returned(name, sites):
     outcome, seen = away(sites, inf, RUNS[name])
     delivered, (finished,) = events(seen, "delivered")[0], events(seen, "finished")
@@ -52,7 +51,7 @@ def test_the_others_deliver_a_model_at_once_and_end_when_it_has_not_returned(nam
     assert [(absent.name, absent.counted) for absent in outcome.report.missing] == [("south", 1)]
 
 
-@pytest.mark.parametrize("name", NAMES)
+@pytest.mark.parametrize("name", RUNS)
 def test_a_site_that_returns_in_time_trains_and_is_scored(name, sites):
     sites.is_scripted = name != "masked fedclip"  # a real worker finds its share of the running sum again
     sites.seconds = TIMED if name == "fixed versions" else {}
@@ -108,7 +107,6 @@ def test_finish_ends_the_hold(sites):
     assert finished.facts["reason"] == Stop.ON_REQUEST.words() and finished.at < 15
 
 
-@pytest.mark.slow
 def test_a_run_on_hold_survives_crashes(images, tmp_path, sweep):
     def prepare(root):
         return four(root, images, troubles=[Trouble("south", "train", 1, IN_TIME_S)], is_scripted=True)

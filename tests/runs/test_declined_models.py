@@ -17,7 +17,6 @@ from quorate.use.scoring.at_sites import experiment_for
 from tests.support.hospitals import BACKBONE, SITES, Federation
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.slow
 IMAGES = "drawn/photo"
 BAD = {
     "name": "bad", "model": {"backbone": "tiny"}, "method": {"name": "fedavg", "params": {"lr": 1000}},

@@ -214,7 +214,6 @@ def test_a_site_refuses_a_run_that_it_has_just_worked_for_and_has_not_seen_end(s
     assert not Path("private/jan").exists()
 
 
-@pytest.mark.slow
 def test_the_ledger_and_the_spent_epsilon_outlast_a_deletion(tmp_path, monkeypatch):
     federation = Federation(tmp_path, policy={"epsilon": 4})
     private = {"method": {"name": "clipped_logistic"}, "privacy": {"epsilon": 3, "unit": "image", "participations": 2}}

@@ -25,8 +25,6 @@ from tests.support.hospitals import BACKBONE, SITES, Federation, Trouble, federa
 from tests.support.objectives import command
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.slow
-
 OLD = "plain-logistic-finished"
 
 

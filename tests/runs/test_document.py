@@ -14,7 +14,6 @@ from quorate.schemas.errors import ConfigError
 from tests.support.site_federation import command
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.slow
 RUN = Path("runs/r")
 
 

@@ -205,7 +205,6 @@ def test_another_method_is_calibrated_and_says_that_it_has_no_flag():
         run(method="perada")
 
 
-@pytest.mark.slow
 def test_python_the_export_and_onnx_give_the_same_flags(exportable, monkeypatch, capsys):
     result = exportable
     files = [Path("black.png"), *sorted(Path("images/a").glob("*/1?.png"))]
@@ -229,7 +228,6 @@ def test_python_the_export_and_onnx_give_the_same_flags(exportable, monkeypatch,
     assert "`images` to `probabilities`, `unfamiliar`, `unsure`, image tower" in card
 
 
-@pytest.mark.slow
 def test_a_program_that_expects_one_output_gets_an_onnx_model_without_the_flags(exportable):
     result, files = exportable, sorted(Path("images/a").glob("*/1?.png"))
     assert "add --onnx" in str(command("export", result.name, "--to", "single", "--single-output").exception)

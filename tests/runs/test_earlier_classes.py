@@ -50,7 +50,6 @@ def test_logistic_keeps_them_with_the_sums_in_the_store(first, start):
     assert said(second.details.warnings).startswith("the model keeps them only for images like that run's")
 
 
-@pytest.mark.slow
 def test_another_run_of_the_same_name_gives_no_sums_and_the_head_must_do(first, tmp_path, monkeypatch):
     copy, other, new = (
         shutil.copy(first.adapter_file, tmp_path),

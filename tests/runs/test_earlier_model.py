@@ -73,7 +73,6 @@ def on_version_0(warnings):
     return [text for text in warnings if "version 0" in text]
 
 
-@pytest.mark.slow
 def test_an_earlier_lora_model_keeps_its_alpha():
     data = {"name": "shapes", "params": {"per_class": 4}, "partition": {"name": "iid", "params": {"clients": 2}}}
     first = run("first", adapter("lora", alpha=8, blocks=1), data=data, model="tiny")
@@ -83,7 +82,8 @@ def test_an_earlier_lora_model_keeps_its_alpha():
     assert "alpha was 8, and is now 64" in on_version_0(second.details.warnings)[0]
 
 
-SLOW_CASES = [
+CHANGES = [
+    (adapter("residual"), adapter("residual", ratio=1), "ratio was 0.2, and is now 1"),
     (method("fedins", chosen=1), method("fedins", chosen=20), "chosen was 1, and is now 20"),
     (method("tripleplay", rare=0), method("tripleplay", rare=0, alpha=900), "alpha was 16, and is now 900"),
     (method("gda"), method("fedavg"), "trained for method gda, and now serve adapter linear"),
@@ -96,13 +96,7 @@ SLOW_CASES = [
 ]
 
 
-@pytest.mark.parametrize(
-    ("before", "after", "reason"),
-    [
-        (adapter("residual"), adapter("residual", ratio=1), "ratio was 0.2, and is now 1"),
-        *(pytest.param(*case, marks=pytest.mark.slow) for case in SLOW_CASES),
-    ],
-)
+@pytest.mark.parametrize(("before", "after", "reason"), CHANGES)
 def test_the_comparison_has_the_answers_of_predict_and_version_0_has_them_or_a_warning(scored, before, after, reason):
     first, second = run("first", before), run("second", after, start_from="first")
     assert_as_predicted(scored, first)
@@ -120,7 +114,6 @@ def vit(inner_blocks=True, **changes):
     return {"backbone": {"name": "open_clip", "params": params}, "inner_blocks": inner_blocks}
 
 
-@pytest.mark.slow
 def test_the_earlier_model_keeps_its_inner_blocks(scored):
     save_with_inner_blocks(Path("vit"))
     first = run("first", method("logistic") | PLAIN_SPLIT, model=vit(), rounds=ROUNDS | {"versions": 3})
@@ -128,7 +121,6 @@ def test_the_earlier_model_keeps_its_inner_blocks(scored):
     assert_as_predicted(scored, first)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "params", "reason"),
     [
@@ -150,7 +142,6 @@ def test_the_earlier_model_is_not_scored_on_other_features(scored, name, params,
         assert not on_version_0(second.warnings)
 
 
-@pytest.mark.slow
 def test_variants_on_other_backbones_keep_their_settings_and_their_classes():
     def variants(ratio):
         other = {"backbone": {"name": TOY, "params": {"seed": 1}}, "clients": ["noisy"]}
@@ -162,7 +153,6 @@ def test_variants_on_other_backbones_keep_their_settings_and_their_classes():
     assert second.details.change.mean.before == pytest.approx(first.accuracy) != second.history[0]["accuracy"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("name", "count"), [("fedclip", 1), ("fedavg", 0)])
 def test_a_renamed_class_is_warned_of_if_the_model_reads_its_name(name, count):
     first = run("first", method(name))
@@ -174,7 +164,6 @@ def test_a_renamed_class_is_warned_of_if_the_model_reads_its_name(name, count):
         assert ["navy" in text for text in on_version_0(warnings)] == [True] * count
 
 
-@pytest.mark.slow
 def test_a_new_label_does_not_count_against_the_earlier_model():
     def recording(labels):
         params = {"file": "data/{owner}/labels.csv", "label_columns": list(labels)}
@@ -187,14 +176,12 @@ def test_a_new_label_does_not_count_against_the_earlier_model():
     assert second.details.change.mean.before == pytest.approx(first.accuracy)
 
 
-@pytest.mark.slow
 def test_check_says_beforehand_that_personal_models_are_not_compared():
     run("first", method("perada", distilled=0))
     (said,) = on_version_0(quorate.check(asked(**BRIEF, method="fedavg", start_from="first")).warnings)
     assert "will not be compared" in said and "personal models" in said
 
 
-@pytest.mark.slow
 def test_a_model_for_visitors_keeps_its_share_of_zero_shot(scored):
     first = run("first", method("logistic") | PLAIN_SPLIT, model={"backbone": TOY, "zero_shot_for_visitors": 0.5})
     mixed = of_group(read_adapter(first.adapter_file), "visitors")
@@ -214,14 +201,12 @@ def at_sites(root, after, **keys_of_north):
     return outcome.report.accuracy.final, report.change
 
 
-@pytest.mark.slow
 def test_sites_score_the_earlier_model_if_their_policy_allows_its_method(tmp_path):
     after = method("fedprox", adapter={"name": "residual", "params": {"ratio": 1}})
     accuracies, change = at_sites(tmp_path, after, policy={"methods": ["fedprox"]})
     assert list(change.owners) == ["south"] and change.mean.before == pytest.approx(accuracies["south"])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("named", [method("unlisted:Method"), method("zoopfl", black_box="unlisted:box")])
 def test_a_site_loads_no_code_that_only_the_earlier_model_names(tmp_path, monkeypatch, named):
     Path("unlisted.py").write_text("open('imported', 'w').close()")
@@ -234,7 +219,6 @@ def test_a_site_loads_no_code_that_only_the_earlier_model_names(tmp_path, monkey
     assert change.mean is None and not Path("imported").exists()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("ratio", [0.2, 1])
 def test_a_run_that_release_0_24_began_compares_only_if_the_settings_are_the_same(tmp_path, monkeypatch, ratio):
     first = run("first", adapter("residual"))

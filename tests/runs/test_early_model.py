@@ -30,7 +30,6 @@ from tests.support.slow_encoder import ENCODING_S, SLOW_BACKBONE, as_written, im
 
 __all__ = ["images"]
 
-pytestmark = pytest.mark.slow
 
 EARLY = EarlyModel(lacks=("south",), uses_half=False, run_goes_on=True)
 

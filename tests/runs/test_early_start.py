@@ -33,7 +33,6 @@ from tests.support.toys import COLOURS
 __all__ = ["images"]
 
 READY = {"east", "north", "west"}
-slow = pytest.mark.slow
 
 
 @pytest.fixture(autouse=True)
@@ -96,7 +95,6 @@ def test_the_ready_sites_get_a_model_and_then_one_with_all(method, with_straggle
     assert outcome.report.accuracy.final["south"] > 2 / 3  # a third of its images are of its own class
 
 
-@slow
 @pytest.mark.parametrize("method", ["fedclip", "lora"])
 def test_a_run_that_starts_anew_ends_with_the_model_of_one_without_a_straggler(
     method, with_straggler, images, tmp_path
@@ -109,7 +107,6 @@ def test_a_run_that_starts_anew_ends_with_the_model_of_one_without_a_straggler(
     assert outcome.report.adapter_sha256 == expected.report.adapter_sha256
 
 
-@slow
 def test_the_early_training_is_given_up_as_soon_as_the_site_is_ready(images, tmp_path):
     sites = with_slow_south(tmp_path, images, 100.0)
     sites.seconds |= dict.fromkeys(READY, 17.0)
@@ -145,7 +142,6 @@ def test_a_site_that_needs_minutes_or_has_long_been_loading_is_not_awaited(left_
     assert seen == [0.0]
 
 
-@slow
 def test_a_deferred_site_ends_the_task_that_it_has_begun(images, tmp_path, monkeypatch):
     monkeypatch.setitem(WRITERS, Sent, begin_long_ago)
     outcome = with_slow_south(tmp_path, images).run(as_written("logistic", masks=False))
@@ -175,7 +171,6 @@ def test_all_processes_of_a_deferred_site_go_on_encoding(images, tmp_path):
     assert [tasks_after(0), tasks_after(32)] == [1, 2]
 
 
-@slow
 @pytest.mark.parametrize(
     ("like", "changes"),
     [
@@ -204,7 +199,6 @@ def test_a_masked_run_waits_for_a_site_that_encodes(like, changes, images, tmp_p
     assert not events(seen, "deferred") and "south" in owners(seen[-1])
 
 
-@slow
 def test_a_refusal_does_not_end_a_run_that_reaches_its_floor_with_the_straggler(images, tmp_path):
     sites = with_slow_south(tmp_path, images)
     sites.troubles.append(Trouble("west", "train", failure=REFUSES))
@@ -212,7 +206,6 @@ def test_a_refusal_does_not_end_a_run_that_reaches_its_floor_with_the_straggler(
     assert outcome.report.status == "finished" and owners(with_south(outcome)[0]) == {"east", "north", "south"}
 
 
-@slow
 def test_a_run_that_is_resumed_much_later_still_expects_its_straggler(images, tmp_path):
     sites, made = with_slow_south(tmp_path, images, 4000.0), one_epoch("fedclip", masks=False, rounds={"versions": 2})
 
@@ -227,7 +220,6 @@ def test_a_run_that_is_resumed_much_later_still_expects_its_straggler(images, tm
     assert with_south(sites.run(made))
 
 
-@slow
 def test_one_failure_does_not_cost_a_site_its_place_after_it_has_asked_for_more_time(images, tmp_path):
     sites = with_slow_south(tmp_path, images)
 
@@ -247,7 +239,6 @@ def test_one_failure_does_not_cost_a_site_its_place_after_it_has_asked_for_more_
     assert with_south(outcome)[0].at >= 230.0
 
 
-@slow
 def test_a_straggler_that_dies_keeps_its_place_for_one_deadline(images, tmp_path):
     sites, made = with_slow_south(tmp_path, images, 1e9), as_written("fedclip", masks=False)
     runtime, died_at = sites.runtime, []
@@ -264,7 +255,6 @@ def test_a_straggler_that_dies_keeps_its_place_for_one_deadline(images, tmp_path
     assert 0.9 * made.rounds.deadline_s < outcome.events[-1].at - died_at[0] <= 1.1 * made.rounds.deadline_s
 
 
-@slow
 def test_switching_a_site_on_does_not_stop_the_rounds(images, tmp_path):
     """South is off at the start. Each of its tasks then takes 50 s, and those of the others take 10."""
     sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", seconds=80.0)])
@@ -276,7 +266,6 @@ def test_switching_a_site_on_does_not_stop_the_rounds(images, tmp_path):
     assert len(with_south(outcome)) >= 2
 
 
-@slow
 def test_the_first_share_of_a_new_site_waits_for_a_floor_of_others(images, tmp_path):
     """After south has joined, west is slow. The other three are a quorum, but two would not hide south well."""
     sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", seconds=70.0)])
@@ -289,14 +278,12 @@ def test_the_first_share_of_a_new_site_waits_for_a_floor_of_others(images, tmp_p
     assert owners(first) == set(FOUR) and any("west" not in owners(closed) for closed in later)
 
 
-@slow
 @pytest.mark.parametrize(("method", "masks"), [("logistic", False), ("logistic", True), ("fedclip", False)])
 def test_a_run_survives_crashes_while_it_waits_for_a_straggler(method, masks, images, tmp_path, sweep):
     made = one_epoch(method, masks=masks, rounds={"versions": 3, "min_updates": 1})
     assert_sites_survive_crashes(lambda root: with_slow_south(root, images), made, tmp_path, sweep)
 
 
-@slow
 def test_the_audit_finds_an_unannounced_new_start_and_an_update_of_the_early_model(with_straggler):
     outcome, _ = with_straggler("fedclip")
 

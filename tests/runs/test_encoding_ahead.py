@@ -65,7 +65,6 @@ def with_captions(root):
     return {"data": {"name": "csv", "params": params}}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "choices",
     [{}, {"method": "fedclip", "masks": True}, {"private": PrivateRun(3.0, "no patients")}, {"objective": "captions"}],

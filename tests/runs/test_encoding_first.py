@@ -98,7 +98,6 @@ def test_no_round_encodes_a_caption(encoded: Encoded, tmp_path: Path, monkeypatc
     assert encoded["encode", "images", 0] == encoded["encode", "texts", 0] == 45
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("method", "slow"), [("feddf", 0), ("feddf", 1), ("fedmd", 1)])
 def test_each_image_is_encoded_first_and_only_by_the_backbones_that_it_needs(
     encoded: Encoded, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, method: str, slow: int
@@ -130,7 +129,6 @@ def test_in_a_run_with_sites_the_pool_encodes_the_public_images_and_no_site_does
         assert sum(bench.do(bench.office.task("encode", f"t{n}")).encodes for n in range(10)) == images
 
 
-@pytest.mark.slow
 def test_sites_wait_only_briefly_for_a_pool_without_workers(
     encoded: Encoded, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -147,7 +145,6 @@ def test_missing_public_images_do_not_keep_the_others_from_being_encoded(encoded
     assert sum(bench.do(bench.office.task("encode", f"t{n}")).encodes for n in range(30)) == 90
 
 
-@pytest.mark.slow
 def test_a_late_site_encodes_its_captions_before_it_joins_and_asks_for_more_time(
     encoded: Encoded, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -11,7 +11,6 @@ from quorate.learning.methods.lora import BIAS, WEIGHT, _head
 from tests.support.toys import paint
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("method", ["lora", "gda"])
 def test_names_that_differ_only_beyond_the_context_are_learned(tmp_path, monkeypatch, method):
     monkeypatch.chdir(tmp_path)

@@ -90,7 +90,6 @@ def test_all_images_are_scored_as_scikit_learn_scores_the_predictions(model):
     assert json.loads(said("first", "later", "--json").stdout) == found.model_dump(mode="json")
 
 
-@pytest.mark.slow
 def test_a_run_an_export_and_an_adapter_get_the_same_scores(model):
     result = quorate.run(experiment("tiny", {"params": {"root": "first"}}, model="tiny"), verbose=False)
     result.export("exported")
@@ -217,7 +216,6 @@ def test_two_models_are_compared_on_the_same_images(model):
     assert same.gain.p == same.unseen_gain.p == 1
 
 
-@pytest.mark.slow
 def test_the_flags_of_a_model_are_counted(model):
     data = {"params": {"root": paint(Path("many"), 2, 200, noise=90)}}
     wary = quorate.run(experiment("wary", data, evaluate={"error_rate": 0.15}), verbose=False)
@@ -231,7 +229,6 @@ def test_the_flags_of_a_model_are_counted(model):
     assert f"It answers for {100 * len(wrong) / 61:.1f} %" in printed
 
 
-@pytest.mark.slow
 def test_several_labels_are_scored_as_by_scikit_learn(model):
     def table(name):
         rows = [(path, path.parent.name + "|cold" * (path.parent.name != "amber")) for path in files(name)]
@@ -248,7 +245,6 @@ def test_several_labels_are_scored_as_by_scikit_learn(model):
         quorate.evaluate(model, "later.csv")
 
 
-@pytest.mark.slow
 def test_a_model_of_captions_chooses_among_the_classes_and_only_it_takes_captions(model):
     rows = [(path, f"something {path.parent.name}") for path in files("first")]
     data = {"name": "csv", "params": {"file": write_table("captions.csv", ("path", "caption"), rows)}}
@@ -307,7 +303,6 @@ def test_a_mistake_gets_its_cause(model, words, message):
     assert isinstance(error, ConfigError | DataError) and message in str(error)
 
 
-@pytest.mark.slow
 def test_the_patients_that_init_finds_in_file_names_count_once_and_are_recognised(model):
     for folder in ("first", "later"):
         for i, path in enumerate(files(folder)):
@@ -329,7 +324,6 @@ def test_images_without_a_label_are_named_and_are_no_mistakes(model, classes):
     assert any(note.startswith("left out (no label): 20") for note in found.notes)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "places",
     [

@@ -65,7 +65,6 @@ def ask(model, *words, code=0):
     return json.loads(done.stdout) if "--json" in words else " ".join(done.stdout.split())
 
 
-@pytest.mark.slow
 def test_sites_score_the_shared_model_of_a_standardised_run_as_they_would_themselves(connect):
     connect()
     asked = {"data": {"params": {"root": paint(Path("images").absolute(), domains=("striped",))}}, "method": "pfedmac"}
@@ -101,7 +100,6 @@ def test_sites_score_all_their_images_as_they_would_themselves_and_send_no_updat
     assert "all owners 60" in ask(trained)
 
 
-@pytest.mark.slow
 def test_a_site_leaves_out_the_images_that_the_model_has_learned_from(connect, tmp_path):
     with_test_images = {"method": {"name": "logistic"}, "use_all_labels": False}
     outcome = connect().run("joint", **with_test_images)
@@ -151,7 +149,6 @@ def test_scores_per_class_stay_at_a_site_that_withholds_them(trained, connect):
     assert found["total"]["images"] == 60 and sum(c["images"] for c in found["classes"]) == 30
 
 
-@pytest.mark.slow
 def test_an_evaluation_waits_for_approval(trained, connect, tmp_path):
     connect(policy={"approve": True})
     assert ask(trained, "--json", code=1)["without_scores"] == ["north"]
@@ -181,7 +178,6 @@ def test_the_service_of_the_coordinator_runs_the_evaluation_if_there_is_one(trai
     assert Spool().job("model-evaluation").exists()
 
 
-@pytest.mark.slow
 def test_sites_score_the_model_for_visitors_with_its_share_of_zero_shot(mini, connect, monkeypatch):
     connect()
     monkeypatch.setattr("quorate.schemas.zero_shot_share.LEAST_SKILL", -1)  # the weights are random
@@ -197,7 +193,6 @@ def test_sites_score_the_model_for_visitors_with_its_share_of_zero_shot(mini, co
     assert found[0] != found[1]
 
 
-@pytest.mark.slow
 def test_sites_score_the_model_with_inner_blocks_or_that_for_visitors(mini, connect):
     connect()
     backbone = {"name": "open_clip", "params": {"model": "mini", "weights": mini, "quick_gelu": False}}
@@ -212,7 +207,6 @@ def test_sites_score_the_model_with_inner_blocks_or_that_for_visitors(mini, conn
     assert found == {"inner@1": True, "inner@1 (visitors)": False}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("method", "shared"), [("pfedmac", "all"), ("licfl", "visitors")])
 def test_evaluate_at_adapt_and_label_take_a_model_that_was_not_scored_only_if_it_is_named(method, shared, connect):
     connect()
@@ -237,7 +231,6 @@ def test_an_approved_evaluation_cannot_become_a_training():
         experiment(start_from="model", evaluate={"all_images": True, "alone": False}, rounds=ROUNDS)
 
 
-@pytest.mark.slow
 def test_the_result_says_what_a_review_at_a_site_has_changed(trained, connect, tmp_path):
     images = paint(tmp_path / "north" / "images", domains=("flat",)) / "flat"
     write_csv("north/fixed.csv", "path,label", [(images / "blue/000.png", "green"), (images / "amber/000.png", "")])

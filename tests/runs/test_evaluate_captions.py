@@ -16,8 +16,6 @@ from tests.support.formats import assert_written_by
 from tests.support.objectives import command
 from tests.support.scenes import draw_scenes
 
-pytestmark = pytest.mark.slow
-
 
 def write(name, rows, columns):
     with Path(name).open("w", newline="", encoding="utf-8") as file:

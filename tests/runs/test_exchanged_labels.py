@@ -15,8 +15,6 @@ from tests.support.site_federation import TOY, command
 from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def images(tmp_path_factory):

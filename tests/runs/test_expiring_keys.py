@@ -32,8 +32,6 @@ from tests.support.aws_s3 import Aws, serving
 from tests.support.embedded import Fuse
 from tests.support.hospitals import SITES, Federation, Trouble, joint_only, painted
 
-pytestmark = pytest.mark.slow
-
 
 @dataclass
 class OnAws(Federation, SentTasks):

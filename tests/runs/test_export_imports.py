@@ -13,7 +13,6 @@ import quorate
 from quorate.use.export import _self_check
 from tests.support.scenes import draw_scenes, scenes_experiment
 
-pytestmark = pytest.mark.slow
 OWN = ("encoder", "decoding", "towers")
 
 

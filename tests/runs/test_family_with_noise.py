@@ -49,9 +49,7 @@ def accuracy_at(site: Path, version: int) -> float:
     return fmean(result.metrics["accuracy"] for one in kept for result in one.results)
 
 
-@pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=() if name == "fedclip" else pytest.mark.slow) for name in FAMILY]
-)
+@pytest.mark.parametrize("name", FAMILY)
 def test_a_method_learns_at_default_sites(name: str, tmp_path: Path, cache: Path) -> None:
     keys = dict(FAMILY[name])
     if "public" in keys:
@@ -69,7 +67,6 @@ def test_a_method_learns_at_default_sites(name: str, tmp_path: Path, cache: Path
     assert after > 0.85
 
 
-@pytest.mark.slow
 def test_a_variant_may_have_fewer_owners_than_the_floor(tmp_path: Path) -> None:
     data = {"params": {"root": str(paint(tmp_path / "images"))}, "partition": {"name": "by_domain"}}
     method = {"name": "user_centric"}

@@ -60,7 +60,6 @@ def test_a_broken_library_leaves_the_cpu_with_cause_and_cure(call: str) -> None:
 
 
 @pytest.mark.gpu
-@pytest.mark.slow
 @pytest.mark.parametrize(("trial", "gpus"), [("0", ("0",)), ("os._exit(os.write(2, b'no libcudnn'))", ())])
 def test_a_library_that_aborts_ends_only_the_search_for_gpus(
     trial: str, gpus: tuple[str, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -171,7 +170,6 @@ def test_a_gpu_without_room_for_one_row_raises_and_later_tries_whole_batches() -
     assert room == Room()
 
 
-@pytest.mark.slow
 def test_an_image_keeps_its_cached_feature_on_a_large_and_a_small_gpu(tmp_path: Path) -> None:
     paths = sorted(paint(tmp_path / "images").rglob("*.png"))[:30]
 
@@ -189,7 +187,6 @@ def test_an_image_keeps_its_cached_feature_on_a_large_and_a_small_gpu(tmp_path: 
         assert torch.equal(encoded(paths, room, "shared"), torch.cat([large, small[10:]]))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("error", "room", "used"), [(NO_ENGINE, 0, "cpu"), (FULL, 16, "cuda"), (FULL, 0, "cpu")])
 def test_a_run_finishes_beside_a_broken_cudnn_or_on_a_small_gpu(
     error: Exception, room: int, used: str, asked: dict[str, Any]
@@ -199,7 +196,6 @@ def test_a_run_finishes_beside_a_broken_cudnn_or_on_a_small_gpu(
         assert device.tested()[0].type == used
 
 
-@pytest.mark.slow
 def test_lora_goes_on_with_the_cpu_if_only_its_steps_fail(asked: dict[str, Any]) -> None:
     lora = {"method": {"name": "fedavg", "params": {"adapter": "lora"}}}
 
@@ -233,7 +229,6 @@ def test_a_failed_batch_leaves_its_memory_to_the_next_try() -> None:
         assert (room.rows, gpu.memory.used) == (16, 0)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("call", "memory"), [("", 1e6), ("embedding", inf)])  # a call that the self-test lacks
 def test_a_gpu_that_fails_before_the_first_task_is_left_until_the_next_run(
     call: str, memory: float, asked: dict[str, Any]
@@ -244,7 +239,6 @@ def test_a_gpu_that_fails_before_the_first_task_is_left_until_the_next_run(
         assert list(quorate.run(asked | {"device": "cuda"}, verbose=False).details.trained_on) == ["cuda: simulated"]
 
 
-@pytest.mark.slow
 def test_a_run_that_demands_the_gpu_keeps_it_and_can_be_resumed(asked: dict[str, Any]) -> None:
     with simulated_gpu(failing("conv2d", FULL)) as gpu:
         with pytest.raises(WorkerFault, match="CUDA out of memory"):
@@ -286,7 +280,6 @@ def test_any_command_reports_a_failed_gpu_in_one_line(
     assert "CUDA error: unknown (run `quorate check --gpu`" in line
 
 
-@pytest.mark.slow
 def test_lora_stays_on_a_gpu_whose_library_lacks_memory_for_a_whole_batch(asked: dict[str, Any]) -> None:
     lora = {"method": {"name": "fedavg", "params": {"adapter": "lora"}}}
     with simulated_gpu(failing("conv2d", NO_ENGINE, above=8)):

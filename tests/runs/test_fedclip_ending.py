@@ -25,7 +25,6 @@ def test_a_run_without_errors_ends_after_seven_versions(sites):
     assert outcome.report.reason == Stop.SETTLED.words()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("masks", [False, True])
 def test_the_stale_model_of_a_slow_site_holds_back_neither_the_error_nor_the_end(sites, masks):
     sites.seconds = dict.fromkeys(FOUR, 1.0)

@@ -133,7 +133,6 @@ def share_of_signs_read(updates):
     return float((choices[distances.abs().argmin(dim=1)] == steps.sign()).double().mean())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("cure", [{}, {"epochs": 3}, {"weight": "uniform"}])
 def test_a_site_refuses_while_a_sum_gives_the_signs_of_each_update(simulation, updates, cure):
     asked = method("fedclip", **GATE, batch=256, **ONCE | cure)
@@ -141,7 +140,6 @@ def test_a_site_refuses_while_a_sum_gives_the_signs_of_each_update(simulation, u
     assert (share_of_signs_read(updates) > 0.9) == bool(refusals(asked)) == (not cure)
 
 
-@pytest.mark.slow
 def test_class_shares_with_equal_weights_keep_their_denominators(simulation, updates, monkeypatch):
     sums, total = [], WideScale.total
 

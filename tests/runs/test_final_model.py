@@ -60,8 +60,8 @@ def assert_has_model(sites, outcome):
     "changes",
     [
         SHORT,
-        pytest.param({"method": "logistic", "use_all_labels": True}, marks=pytest.mark.slow),
-        pytest.param({"method": NARROW, "secure_aggregation": True} | SHORT, marks=pytest.mark.slow),
+        {"method": "logistic", "use_all_labels": True},
+        {"method": NARROW, "secure_aggregation": True} | SHORT,
     ],
     ids=["plain", "folds", "masks"],
 )
@@ -73,7 +73,6 @@ def test_a_site_that_was_off_gets_the_model_within_a_week_and_encodes_nothing(si
     assert_has_model(sites, outcome)
 
 
-@pytest.mark.slow
 def test_it_is_not_advised_to_take_a_personal_model_that_it_lacks(sites, monkeypatch):
     without_south(sites, SHORT | {"method": "pfedmac"})
     connect(sites)
@@ -103,7 +102,6 @@ def test_a_site_that_has_refused_or_has_joined_gets_no_such_task(sites, trouble)
     assert not [task for task in sites.sent if "deliver" in task.task_id]
 
 
-@pytest.mark.slow
 def test_a_resumed_run_replaces_no_result_that_a_late_site_has_made(sites):
     sites.troubles = [Trouble("south", "evaluate", 2, inf)]
     sites.run(joint(**SHORT))
@@ -161,7 +159,6 @@ def test_an_outage_of_the_broker_is_waited_out_but_a_site_without_a_key_is_not(s
     assert deliveries(sites)
 
 
-@pytest.mark.slow
 def test_a_crash_near_the_end_does_not_lose_the_model(images, tmp_path, sweep):
     fuse = Fuse(NEVER)
     without_south(four(tmp_path / "whole", images), fuse=fuse)
@@ -175,7 +172,6 @@ def test_a_crash_near_the_end_does_not_lose_the_model(images, tmp_path, sweep):
         assert_has_model(sites, outcome)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("is_masked", "keeps"), [(False, True), (True, True), (False, False)])
 def test_submit_says_what_takes_the_site_into_a_finished_run(sites, tmp_path, monkeypatch, is_masked, keeps):
     monkeypatch.chdir(tmp_path)
@@ -198,7 +194,6 @@ def test_submit_says_what_takes_the_site_into_a_finished_run(sites, tmp_path, mo
         assert runs.execute(longer, runtime, "r", ignore).report.ledger["south"].accepted
 
 
-@pytest.mark.slow
 def test_a_resumed_run_hides_no_personal_model_of_a_late_site(sites):
     sites.troubles = [Trouble("south", "evaluate", 2, inf)]
     for _ in range(2):

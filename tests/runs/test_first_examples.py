@@ -8,7 +8,6 @@ import pytest
 import quorate
 from tests.support.page_examples import FENCE, ROOT, type_line
 
-pytestmark = pytest.mark.slow
 NOISE = 1.5
 """Points by which another processor may change an accuracy."""
 

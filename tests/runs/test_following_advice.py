@@ -21,8 +21,6 @@ from tests.support.api_experiments import TOY
 from tests.support.sources import ROOT
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.slow
-
 QUICK = {"model": TOY, "rounds": {"versions": 2}, "evaluate": {"alone": False}}
 OF_THE_COPY = re.compile(r"items\.csv|[0-9a-f]{32}\.(?:png|jpeg)|python/[0-9a-f]{16}")
 FOR_A_SHELL = re.compile(r"quorate [a-z]| --[a-z]")

@@ -49,7 +49,6 @@ def checked(folder: Path, defect: Defect, *overrides: str) -> tuple[str, Note]:
     return "\n".join(note.text for note in notes if note.kind == "line"), end
 
 
-@pytest.mark.slow
 def test_the_command_reports_on_a_healthy_gpu_and_writes_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     (tmp_path / "sitecustomize.py").write_text(ON_A_SIMULATED_GPU)
     (home := tmp_path / "home").mkdir()
@@ -64,14 +63,12 @@ def test_the_command_reports_on_a_healthy_gpu_and_writes_no_file(tmp_path: Path,
 
 
 @pytest.mark.gpu
-@pytest.mark.slow
 def test_every_trial_finds_wrong_numbers(tmp_path: Path) -> None:
     report, end = checked(tmp_path, lambda name, x: x.flip(-1) if name in ("conv2d", "linear", "matmul") else x)
     assert end.kind == "failed" and report.count("FAILED: the limit is 2%") == 6, report
 
 
 @pytest.mark.gpu
-@pytest.mark.slow
 def test_a_small_gpu_that_rounds_differently_passes(tmp_path: Path) -> None:
     small = failing("conv2d", torch.OutOfMemoryError("CUDA out of memory"), above=16)
 
@@ -83,7 +80,6 @@ def test_a_small_gpu_that_rounds_differently_passes(tmp_path: Path) -> None:
 
 
 @pytest.mark.gpu
-@pytest.mark.slow
 def test_the_other_trials_go_on_after_an_error(tmp_path: Path) -> None:
     report, end = checked(tmp_path, failing("conv2d", torch.OutOfMemoryError("CUDA out of memory")))
     assert end == Note(
@@ -133,7 +129,6 @@ def test_only_the_check_of_the_gpu_needs_no_experiment() -> None:
 
 
 @pytest.mark.gpu
-@pytest.mark.slow
 def test_each_trial_reports_its_own_peak_memory_with_the_weights(tmp_path: Path) -> None:
     def wasteful(name: str, x: Any) -> Any:
         if name == "embedding":  # only texts pass through it
@@ -148,7 +143,6 @@ def test_each_trial_reports_its_own_peak_memory_with_the_weights(tmp_path: Path)
 
 
 @pytest.mark.gpu
-@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["", "wrong", "unordered"])
 def test_fused_attention_must_agree_with_the_plain_kernel_and_repeat(fault: str, tmp_path: Path, monkeypatch) -> None:
     def defect(name: str, x: Any) -> Any:

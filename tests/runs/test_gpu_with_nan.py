@@ -20,7 +20,6 @@ def spoiling(call: str, factor: float = torch.nan) -> Defect:
     return lambda name, result: result * factor if name == call else result
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("call", ["conv2d", "embedding", "exp"], ids=["images", "texts", "scale"])
 def test_a_run_goes_on_with_the_cpu_and_has_its_result(call, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
@@ -41,7 +40,6 @@ def test_a_run_goes_on_with_the_cpu_and_has_its_result(call, tmp_path, monkeypat
     assert found == accuracies("shared") == accuracies("new")
 
 
-@pytest.mark.slow
 def test_a_prediction_does_not_call_the_images_unreadable(tmp_path: Path):
     paths = sorted(paint(tmp_path / "images").rglob("*.png"))[:2]
     with simulated_gpu() as gpu, pytest.raises(RuntimeError, match="not finite"):

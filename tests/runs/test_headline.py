@@ -16,8 +16,6 @@ from quorate.workers.governance.kept_results import KeptResults
 from tests.support.findings import FINDINGS, Hospitals, draw
 from tests.support.site_federation import TOY
 
-pytestmark = pytest.mark.slow
-
 BRIEF = {"use_all_labels": False, "rounds": {"versions": 3}, "evaluate": {"every": 1, "alone": False}}
 
 

@@ -27,8 +27,6 @@ from tests.support.odd_images import saved
 from tests.support.serving import LIMITS, TOKEN, TOY, served
 from tests.support.simulated_gpu import simulated_gpu
 
-pytestmark = pytest.mark.slow
-
 SEVERAL = {"data": {"name": "csv", "params": {"file": "several.csv"}}, "objective": "multi_label"}
 SMALL = {"backbone": {"name": "small"}}
 LORA = {"name": "lora", "params": {"lr": 0.02}}

@@ -108,7 +108,6 @@ ENTRY_POINTS: dict[str, Callable[[quorate.Result, Any], Any]] = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("entry", ENTRY_POINTS)
 def test_every_form_gives_the_result_of_its_files(
     result: quorate.Result, entry: str, monkeypatch: pytest.MonkeyPatch
@@ -120,7 +119,6 @@ def test_every_form_gives_the_result_of_its_files(
         np.testing.assert_equal(ENTRY_POINTS[entry](result, form()), expected, err_msg=name)
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("result")
 @pytest.mark.parametrize("form", DATASETS | COLLECTIONS)
 def test_train_copies_the_pixels_of_every_form(form: str) -> None:
@@ -130,7 +128,6 @@ def test_train_copies_the_pixels_of_every_form(form: str) -> None:
     np.testing.assert_array_equal([np.asarray(decode(file.read_bytes()))[..., 0] for file in files], GREY)
 
 
-@pytest.mark.slow
 def test_a_single_image_is_read_like_a_list_of_one(result: quorate.Result) -> None:
     expected = result.predict_proba(FILES[:1])
     archive = result.archive(FILES)
@@ -141,7 +138,6 @@ def test_a_single_image_is_read_like_a_list_of_one(result: quorate.Result) -> No
         assert torch.equal(result.model.preprocess(image), result.model.preprocess(GREY[0]))
 
 
-@pytest.mark.slow
 def test_an_archive_names_images_by_their_paths_or_their_places(result: quorate.Result) -> None:
     archive = result.archive([FILES[0], GREY[1], b"no image", GREY[2]])
     assert (archive.paths, list(archive.unreadable)) == ([FILES[0], 1, 3], [2])
@@ -155,7 +151,6 @@ def test_an_archive_names_images_by_their_paths_or_their_places(result: quorate.
         result.embed_texts(pandas.DataFrame({"text": ["a boat", "a fish"]}))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("entry", ENTRY_POINTS)
 def test_every_entry_point_notices_normalised_images(result: quorate.Result, entry: str) -> None:
     normalised = transforms.Normalize(0.5, 0.5)(FLOATS[:1])
@@ -166,7 +161,6 @@ def test_every_entry_point_notices_normalised_images(result: quorate.Result, ent
         ENTRY_POINTS[entry](result, normalised.expand(-1, 3, -1, -1))
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("result")
 def test_the_data_set_huggingface_reads_the_images_of_a_zip_file(tmp_path: Path) -> None:
     with zipfile.ZipFile(tmp_path / "images.zip", "w") as archive:

@@ -86,7 +86,6 @@ def test_the_run_names_the_textures_that_visitors_cannot_tell_apart(wide):
     assert wide.details.visitors.lost and "the model for visitors finds far fewer" in str(wide.verdicts)
 
 
-@pytest.mark.slow
 def test_with_folds_the_model_for_visitors_is_checked_on_images_that_it_has_not_learned():
     brief = {"use_all_labels": True, "rounds": EQUAL_STEPS, "evaluate": JOINT_ONLY}
     wide, narrow = (run(model=model(inner_blocks), **brief).details for inner_blocks in (True, False))
@@ -173,7 +172,6 @@ def test_an_experiment_object_that_turns_them_off_stays_so_after_start_from(wide
     assert not read(given, None, {}).model.inner_blocks
 
 
-@pytest.mark.slow
 def test_a_run_that_is_killed_resumes_to_the_same_result(tmp_path, sweep):
     experiment = small(Path("images").absolute(), model=model(), method={"name": "logistic"}, rounds=SYNC)
     assert_survives_crashes(experiment, tmp_path, sweep, 4)
@@ -186,7 +184,6 @@ def test_a_tower_without_such_blocks_uses_its_embedding_and_says_so():
     assert not read_adapter(result.adapter_file).facts.inner_blocks
 
 
-@pytest.mark.slow
 def test_the_export_its_model_for_visitors_and_onnx_predict_the_same(wide, monkeypatch):
     exported, file = wide.export("exported", onnx=True), files("flat")[0]
     assert_export_as_recorded(exported, "unfamiliar and inner blocks")
@@ -211,13 +208,11 @@ def test_the_export_its_model_for_visitors_and_onnx_predict_the_same(wide, monke
     assert "is for new owners without labels" in (alone / "README.md").read_text()
 
 
-@pytest.mark.slow
 def test_a_machine_with_bf16_exports_too(wide, monkeypatch):
     monkeypatch.setattr(OpenClip, "image_variant", "bf16")
     assert (wide.export("with-bf16") / "load.py").exists()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("image", "error", "variant"),
     [
@@ -251,7 +246,6 @@ def gate():
     return gate_run()
 
 
-@pytest.mark.slow
 def test_a_narrow_gate_learns_the_textures_from_all_labels_and_is_exported(gate):
     assert gate.accuracy > 0.9 > gate.zero_shot and share_right(gate, "flat") > 0.9
     assert gate.details.ledger["flat-0"].weight == 4 * len(files("flat"))
@@ -262,7 +256,6 @@ def test_a_narrow_gate_learns_the_textures_from_all_labels_and_is_exported(gate)
     assert quorate.load(folder / "visitors").predict(files("flat")) == visitors.predict(files("flat"))
 
 
-@pytest.mark.slow
 def test_masks_cover_the_moments_of_a_narrow_gate(monkeypatch):
     gate = gate_run(use_all_labels=False)  # with masks, two owners have no folds
     clients, train = [], FedClip.train
@@ -274,7 +267,6 @@ def test_masks_cover_the_moments_of_a_narrow_gate(monkeypatch):
     torch.testing.assert_close(masked["inner_blocks.deviation"], pooled, atol=2e-5, rtol=0)
 
 
-@pytest.mark.slow
 def test_a_run_that_starts_from_a_narrow_gate_tests_its_folds_again(gate):
     again = gate_run(versions=1, start_from=str(gate.folder))
     assert again.history[0]["accuracy"] == pytest.approx(gate.accuracy) and again.accuracy > 0.9
@@ -282,13 +274,11 @@ def test_a_run_that_starts_from_a_narrow_gate_tests_its_folds_again(gate):
     assert not any("left_out" in name for name in read_adapter(again.adapter_file).tensors)
 
 
-@pytest.mark.slow
 def test_without_inner_blocks_such_a_run_does_not_test_the_images_that_the_gate_has_learned(gate):
     again = gate_run(versions=1, inner_blocks=False, start_from=str(gate.folder))
     assert again.accuracy is None
 
 
-@pytest.mark.slow
 def test_a_model_of_preset_default_goes_on_with_that_preset(capsys):
     plain = {"versions": 1, "inner_blocks": False, "use_all_labels": False}
     earlier = gate_run(method={"name": "fedclip", "params": {"preset": "default"}}, **plain)
@@ -297,7 +287,6 @@ def test_a_model_of_preset_default_goes_on_with_that_preset(capsys):
     assert "takes FedCLIP's less accurate preset default" in capsys.readouterr().err
 
 
-@pytest.mark.slow
 def test_a_run_says_when_it_cannot_go_on_with_a_narrow_gate(gate):
     with pytest.raises(ConfigError, match="has preset narrow, which needs exact means"):
         gate_run(start_from=str(gate.folder), codec="int8")

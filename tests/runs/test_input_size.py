@@ -51,7 +51,6 @@ def test_the_features_are_those_of_open_clip_at_that_size(tmp_path, vision, size
     torch.testing.assert_close(ours.encode_images(pixels(size)), theirs.encode_image(pixels(size)), atol=1e-4, rtol=0)
 
 
-@pytest.mark.slow
 def test_the_features_of_a_tower_of_timm_are_those_of_its_own_resizing(tmp_path):
     theirs = save_biomedclip(tmp_path)
     theirs.visual.set_input_size(96)
@@ -74,7 +73,6 @@ def test_a_size_that_the_patches_do_not_fill_is_refused_with_the_nearest_one(tmp
     assert "144" in refused.value.hint
 
 
-@pytest.mark.slow
 def test_a_heat_map_has_a_weight_for_each_patch_at_that_size(tmp_path):
     save_medsiglip(tmp_path, side=56)
     clip = sized(tmp_path, 84)
@@ -83,7 +81,6 @@ def test_a_heat_map_has_a_weight_for_each_patch_at_that_size(tmp_path):
     torch.testing.assert_close(features.detach(), clip.encode_images(pixels(84))[0], atol=1e-4, rtol=0)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("save", "size", "method"),
     [(partial(save_medsiglip, side=56), 42, "lora"), (save_with_inner_blocks, 48, "logistic")],

@@ -18,8 +18,6 @@ from quorate.cli.app import quorate as command
 from quorate.data.python_copies import ORIGINALS
 from tests.support.api_experiments import TOY
 
-pytestmark = pytest.mark.slow
-
 QUICK: dict[str, Any] = {"model": TOY, "rounds": {"versions": 1}, "evaluate": {"alone": False}, "verbose": False}
 OWNERS = ("north", "south")
 CLASSES = ("amber", "blue")

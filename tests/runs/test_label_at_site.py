@@ -17,8 +17,6 @@ from tests.support.site_federation import Federation, command
 ARCHIVE = Path("archive")
 BATCH = Path("batch.csv")
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(autouse=True)
 def folder(tmp_path, monkeypatch):

@@ -78,7 +78,6 @@ def test_undo_goes_back_into_the_last_batch(archive):
         assert rows_of(TABLE) == rows
 
 
-@pytest.mark.slow
 def test_stops_skips_and_undo_leave_the_first_of_the_order_as_the_random_images(archive):
     seen_as_active = set()
     for count in (3, 14, 9, 9):
@@ -315,7 +314,6 @@ def test_damaged_files_are_never_shown(archive):
         assert str(len(damaged)) in session.progress().warnings[0]
 
 
-@pytest.mark.slow
 def test_the_first_batch_does_not_wait_for_the_whole_archive(monkeypatch):
     may_go_on = threading.Event()
     encode = Features._encode
@@ -373,7 +371,6 @@ def test_patients_are_found_and_reach_the_run(prepare, origin):
     assert len(set(zip(images.groups, numbers, strict=True))) == len(set(images.groups)) == 10
 
 
-@pytest.mark.slow
 def test_three_commands_train_a_model_and_nothing_is_encoded_twice(monkeypatch):
     monkeypatch.setenv("QUORATE_CACHE", "empty")
     with opened(draw(ARCHIVE, *names(100)), size=20) as session:

@@ -17,8 +17,6 @@ TABLE = ARCHIVE / "labels.csv"
 BATCH = Path("batch.csv")
 BY_PATIENT = "patient{patient}_{kind}{number}.png"
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(autouse=True)
 def folder(tmp_path, monkeypatch):

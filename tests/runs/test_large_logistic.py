@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 
-import pytest
 import torch
 from torch.nn import functional
 
@@ -44,7 +43,6 @@ def versions(images, count=20):
         yield method.model_change(before, state), accuracy(method.restore(setting, ALL, state.tensors[ALL]), test)
 
 
-@pytest.mark.slow
 def test_a_large_set_ends_within_half_a_point_of_all_its_versions():
     made = list(versions(24_000))
     _, best = made[-1]

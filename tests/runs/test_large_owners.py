@@ -161,7 +161,7 @@ def test_tuning_on_a_sample_fits_fewer_models_on_all_images_and_is_as_accurate(m
     assert (models, finalists) == (19, 4) and on_sample > on_all - 0.003 > 0.7
 
 
-@pytest.mark.parametrize("method", ["logistic", pytest.param("fedclip", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("method", ["logistic", "fedclip"])
 def test_a_run_with_large_owners_on_several_threads_has_the_same_result(tmp_path, monkeypatch, threads, method):
     keys = {"method": {"name": method}, "rounds": SYNC | {"versions": 2}, "evaluate": {"personal": True}}
     asked = small(toys.paint(tmp_path / "images", per_class=12), **keys)

@@ -56,7 +56,6 @@ def test_the_time_grows_with_the_images_as_far_as_a_broker_waits():
     assert (spec.queued_s(0), spec.queued_s(50_000)) == (1200, 12_000)
 
 
-@pytest.mark.slow
 def test_a_large_site_counts_in_half_of_the_versions_and_gets_its_verdict(images, tmp_path):
     sites = Federation(tmp_path, images)
 
@@ -74,7 +73,6 @@ def test_a_large_site_counts_in_half_of_the_versions_and_gets_its_verdict(images
     }  # fmt: skip
 
 
-@pytest.mark.slow
 def test_a_site_reports_each_kind_of_its_work(tmp_path, monkeypatch):
     images, reported = paint(tmp_path / "images", domains=SITES, per_class=7), set()  # no other test has fitted these
     monkeypatch.setattr(activity, "report", lambda work, *_: reported.add(work))

@@ -23,8 +23,6 @@ from tests.support.scenes import draw_scenes, scenes_experiment
 from tests.support.small_runs import PARAMS
 from tests.support.toys import paint
 
-slow = pytest.mark.slow
-
 INNER_BLOCKS = {"model": {"inner_blocks": True}}
 OPENING = {"model": {"inner_blocks": True, "standardise": True}}
 PLAIN = {"model": {"standardise": False}}
@@ -84,7 +82,6 @@ def assert_no_pattern(recorder):
     assert patterned(recorder.unguarded) == patterned(recorder.guarded) == set()
 
 
-@slow
 @pytest.mark.parametrize("objective", METHODS["clipped_logistic"])
 def test_noisy_sums_of_clipped_images_have_no_pattern(record, objective):
     recorder = record("clipped_logistic", objective, privacy={"epsilon": 5, "unit": "image"})
@@ -111,7 +108,6 @@ FIRST_SUMS = {
 }
 
 
-@slow
 @pytest.mark.parametrize("case", WIDE)
 def test_sums_of_64_bits_and_the_rounds_after_them_have_no_pattern(record, case):
     method, objective, changes = WIDE[case]
@@ -124,7 +120,6 @@ def test_sums_of_64_bits_and_the_rounds_after_them_have_no_pattern(record, case)
     assert_no_pattern(recorder)
 
 
-@slow
 @pytest.mark.parametrize("case", WIDE)
 def test_a_method_that_rounds_to_float32_is_found_although_the_guard_hides_it(record, case, monkeypatch):
     monkeypatch.setattr(Client, "update_dtype", torch.float32)
@@ -134,7 +129,6 @@ def test_a_method_that_rounds_to_float32_is_found_although_the_guard_hides_it(re
     assert patterned(recorder.guarded) == set()
 
 
-@slow
 @pytest.mark.parametrize(
     "changes",
     [
@@ -167,7 +161,6 @@ def plugin_warnings(logs):
     return [(line["log_level"], line["tensors"]) for line in logs if line.get("plugins") == COARSE]
 
 
-@slow
 def test_a_coarse_plugin_works_and_its_author_is_warned_once(record, caplog, capsys):
     caplog.set_level("ERROR", coarse_plugins.__name__)  # as in a simulation
     recorder = record(COARSE, model={"backbone": BACKBONE}, rounds={"versions": 1, "in_flight": 3})
@@ -176,7 +169,6 @@ def test_a_coarse_plugin_works_and_its_author_is_warned_once(record, caplog, cap
     assert COARSE in warning and " x " in warning
 
 
-@slow
 def test_a_site_is_warned_of_a_coarse_plugin_and_gets_nearly_the_same_model(tmp_path, caplog):
     caplog.set_level("INFO", coarse_plugins.__name__)  # as at a site
     sites = Federation(tmp_path, paint(tmp_path / "images", domains=FOUR), plugins=(COARSE,))

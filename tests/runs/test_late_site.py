@@ -13,7 +13,7 @@ from tests.support import hospitals, late_site
 from tests.support.embedded import Fuse, Killed
 from tests.support.late_site import LIES, ROUNDS, Broker
 from tests.support.small_runs import events
-from tests.support.tiers import Sweep
+from tests.support.sweeps import Sweep
 from tests.support.toys import paint
 
 go = partial(late_site.go, evaluate=hospitals.JOINT_ONLY | {"every": 0})
@@ -94,7 +94,6 @@ def test_a_description_that_does_not_fit_is_a_recorded_refusal(images: Path, tmp
     assert not events(outcome.events, "joined")
 
 
-@pytest.mark.slow
 def test_a_resumed_run_takes_a_late_sites_first_answer_and_not_the_failure_of_its_repeat(tmp_path):
     sites = hospitals.scripted(tmp_path, hospitals.painted(tmp_path / "images"))
     sites.troubles = [hospitals.Trouble("south", "describe")]

@@ -98,7 +98,6 @@ def test_without_a_slow_site_the_key_changes_nothing(images, tmp_path):
     assert kept.adapter_sha256 == waiting.adapter_sha256
 
 
-@pytest.mark.slow
 def test_a_run_beside_a_slow_site_takes_a_fraction_of_the_time(images, tmp_path):
     kept, waiting = (
         Federation(tmp_path / str(quorum), images, seconds=dict(SLOW))
@@ -145,7 +144,6 @@ def test_a_pause_does_not_lengthen_the_wait_for_a_dead_site(sites):
     assert events(outcome.events, "paused") and outcome.report.virtual_seconds < 3600 + 3 * 60
 
 
-@pytest.mark.slow
 def test_no_crash_loses_a_slow_sites_model(images, tmp_path, sweep):
     assert_sites_survive_crashes(lambda root: Federation(root, images, seconds=dict(SLOW)), joint(), tmp_path, sweep)
 

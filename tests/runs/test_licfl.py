@@ -15,7 +15,7 @@ from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run
 from tests.support.planted_groups import CLIENTS, MODES, SYNC, listed, mean, planted
 from tests.support.small_runs import events
-from tests.support.tiers import Sweep
+from tests.support.sweeps import Sweep
 
 __all__ = ["listed"]
 

@@ -15,8 +15,6 @@ from tests.support.site_federation import Federation, command
 from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.slow
-
 JAN, FEB = "| jan | 1 | flat, leaver, noisy |", "| feb | 1 | flat, noisy |"
 
 

@@ -66,7 +66,6 @@ def test_a_site_that_misses_round_1_trains_later_and_is_named(sites, masks):  # 
     assert "the gain of tuning may be overstated: round 1 fitted the frozen probe without west" in report.warnings
 
 
-@pytest.mark.slow
 def test_from_init_to_a_model_that_predicts_through_the_plain_encoder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     files = sorted(paint(tmp_path / "images", domains=("a", "b"), per_class=8).rglob("*.png"))
@@ -87,7 +86,6 @@ def test_from_init_to_a_model_that_predicts_through_the_plain_encoder(tmp_path, 
     torch.testing.assert_close(served.probabilities, found[0], atol=1e-4, rtol=0)
 
 
-@pytest.mark.slow
 def test_on_a_transformer_the_mlps_train_and_the_probe_reads_inner_blocks(images, tmp_path, clients, monkeypatch):  # noqa: F811
     monkeypatch.chdir(tmp_path)
     save_with_inner_blocks(tmp_path / "clip", embed_dim=8)

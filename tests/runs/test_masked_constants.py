@@ -68,7 +68,7 @@ def restless(images: Path, folder: Path, method, deadline_s: float = 60):
     return read(document, "r", {})
 
 
-@pytest.mark.parametrize("name", ["narrow", *(pytest.param(name, marks=pytest.mark.slow) for name in METHODS)])
+@pytest.mark.parametrize("name", ["narrow", *METHODS])
 def test_a_method_hides_each_owner_or_refuses_masks(name, images, tmp_path, monkeypatch):
     method = METHODS.get(name, NARROW)
     if not load(FAMILIES["method"], Choice(**method)).traits.trains:
@@ -150,7 +150,6 @@ def run_with_late_south(images, folder, method, kind):
     return made.rounds.floor
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["encode", "describe"])
 @pytest.mark.parametrize("method", MOMENTS)
 def test_constants_are_summed_once_beside_a_late_site(method, kind, site_images, tmp_path, monkeypatch):

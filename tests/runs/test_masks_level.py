@@ -22,7 +22,6 @@ from tests.support.sum_observer import Observer
 from tests.support.toys import paint
 
 FOUR = (*SITES, "west")
-slow = pytest.mark.slow
 
 
 @pytest.fixture
@@ -62,7 +61,6 @@ def with_labels(sites, columns):
 
 
 @pytest.mark.parametrize("method", ["logistic", "fedclip"])
-@slow
 def test_the_defaults_suit_such_sites_and_a_repeated_run_asks_nobody(sites, method):
     for name in ("first", "again"):
         outcome = sites.run(masked(method=method), name=name)
@@ -97,14 +95,12 @@ def test_the_owners_of_one_site_count_once(sites):
     assert "3 or more sites" in refusal(sites, "north")
 
 
-@slow
 def test_no_sum_lacks_a_site_that_was_away(sites):
     sites.troubles = [Trouble("south", "train", base=1, seconds=3600.0)]
     outcome = sites.run(masked(sites=FOUR, method="fedclip", rounds={"versions": 3}, pause_s=7200))
     assert members(outcome) == [set(FOUR)] * 3
 
 
-@slow
 def test_a_site_refuses_a_run_that_names_no_members(sites, monkeypatch):
     monkeypatch.setattr(Plan, "among", lambda self, _: self)
     assert not members(sites.run(masked()))
@@ -127,7 +123,6 @@ def test_the_key_holder_lets_no_other_site_take_the_place_of_a_member(sites):
     assert len(holder.sum_masks(MaskRequest(terms=terms, seeds=(*others, seed("south", terms))))) == 4
 
 
-@slow
 def test_a_site_with_noise_and_masks_demands_the_same_members_too(sites):
     sites.settings = enrolled(sites.root, FOUR, demanding=())
     sites.settings["north"]["policy"] = {"epsilon": 8, "same_members": True}
@@ -140,9 +135,7 @@ def test_a_site_with_noise_and_masks_demands_the_same_members_too(sites):
 # --- small classes and counts
 
 
-@pytest.mark.parametrize(
-    ("count", "leaves"), [(1, False), pytest.param(6, False, marks=slow), pytest.param(10, True, marks=slow)]
-)
+@pytest.mark.parametrize(("count", "leaves"), [(1, False), (6, False), (10, True)])
 def test_a_class_with_few_training_images_stays_at_the_site(sites, monkeypatch, count, leaves):
     add_images(sites, "north", "tumour", count)
     observer = Observer(monkeypatch)
@@ -153,7 +146,6 @@ def test_a_class_with_few_training_images_stays_at_the_site(sites, monkeypatch, 
     assert any(b"tumour" in file.read_bytes() for file in stored) == leaves
 
 
-@slow
 def test_a_site_sends_no_small_count(sites):
     """The model is wrong about a few of north's images, and a second run encodes only one."""
     add_images(sites, "north", "green", 10)
@@ -167,7 +159,6 @@ def test_a_site_sends_no_small_count(sites):
     assert not any(0 < one.get("encodes", 0) < 5 for one in (*answers, *results))
 
 
-@slow
 def test_a_site_with_too_few_images_to_test_on_still_trains(sites):
     for file in (sites.images / "north").glob("amber/*"):
         file.unlink()
@@ -176,7 +167,6 @@ def test_a_site_with_too_few_images_to_test_on_still_trains(sites):
     assert sent(sites, "north", "description")[0].content["clients"] == {"north": {"train": 12, "val": 0, "test": 0}}
 
 
-@slow
 @pytest.mark.parametrize("is_honest", [True, False])
 def test_a_run_learns_only_the_labels_that_all_sites_record(sites, monkeypatch, is_honest):
     with_labels(sites, dict.fromkeys(FOUR, FINDINGS) | {"north": FINDINGS[:2]})
@@ -205,7 +195,6 @@ def test_a_site_refuses_sums_whose_parts_have_few_possible_values(sites, changes
     assert cure in refusal(sites, "north") and not sent(sites, "north", "description")
 
 
-@slow
 def test_a_site_refuses_a_second_weighting(sites):
     sites.run(masked(), name="first")
     assert not members(sites.run(masked(method={"name": "fedclip", "params": {"weight": "uniform"}})))
@@ -228,7 +217,6 @@ def new_labels(sites):
     return masked()
 
 
-@slow
 @pytest.mark.parametrize(
     ("change", "asked", "fact"),
     [
@@ -251,7 +239,6 @@ def test_a_changed_sum_waits_for_the_owners_whom_it_shows(sites, change, asked, 
     assert members(sites.run(second, name="approved")) == [set(second.sites)] * 2
 
 
-@slow
 @pytest.mark.parametrize(("deleted", "is_pending"), [(1, True), (3, False)])
 def test_images_that_are_deleted_during_a_run_stop_its_sums(sites, deleted, is_pending):
     """A question does not help if too few images of the class are left."""
@@ -269,7 +256,6 @@ def test_images_that_are_deleted_during_a_run_stop_its_sums(sites, deleted, is_p
     assert sent(sites, "north", "refusal")[-1].content.get("pending", False) == is_pending
 
 
-@slow
 def test_exact_updates_at_a_lower_level_count_as_earlier_sums(sites):
     settings, sites.settings = sites.settings, {}
     sites.run(masked(secure_aggregation=None), name="first")

@@ -23,7 +23,6 @@ evaluate: {alone: false}
 """
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("save", [partial(save_medsiglip, side=56), save_biomedclip], ids=["medsiglip", "biomedclip"])
 def test_an_export_works_on_its_own(tmp_path, monkeypatch, save):
     monkeypatch.chdir(tmp_path)

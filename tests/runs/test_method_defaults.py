@@ -104,7 +104,6 @@ def assert_used_or_refused(text, changes):
     return True
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("source", "method"), list(product(("data", "5-sites"), ("logistic", "fedclip"))))
 def test_a_value_is_used_or_refused_in_the_file_as_in_an_override_and_when_read_again(source, method):
     changes, draw = CHANGES + MORE_CHANGES, Random(source + method)
@@ -183,7 +182,6 @@ def test_data_that_only_the_workers_have_get_a_note_on_the_counts():
     assert not found.notes and (found.experiment.rounds.quorum, found.experiment.use_all_labels) == (3, "auto")
 
 
-@pytest.mark.slow
 def test_a_resnet_gets_no_inner_blocks():
     resnet = "model.backbone={name: open_clip, params: {model: RN50-quickgelu, pretrained: openai}}"
     assert not resolved(resnet).experiment.model.inner_blocks

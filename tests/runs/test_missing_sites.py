@@ -50,7 +50,6 @@ def cure() -> str:
     return " ".join(shlex.split(line))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "base", "sentence"),
     [
@@ -82,7 +81,6 @@ def test_a_report_of_an_earlier_release_gets_the_missing_site_from_its_journal(s
     assert_recorded("commands.txt", "runs --json, missing", shape_of(row["missing"]))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "protection",
     [{}, {"secure_aggregation": True}, {"method": "fedavg", "privacy": {"epsilon": 8, "unit": "client"}}],
@@ -104,7 +102,6 @@ def test_the_printed_command_adds_the_site_and_its_class(
     assert set(again.classes) - set(quorate.load("r").classes) == {"violet"}
 
 
-@pytest.mark.slow
 def test_a_submitted_run_is_submitted_anew(sites: Federation) -> None:
     finish(sites, Trouble("east", "describe"))
     spool = Spool()
@@ -114,7 +111,6 @@ def test_a_submitted_run_is_submitted_anew(sites: Federation) -> None:
     assert (spool.job("r-2").submission().experiment or {})["sites"] == list(SITES)
 
 
-@pytest.mark.slow
 def test_a_model_that_has_settled_is_no_worry(sites: Federation) -> None:
     finish(sites)
     text = rendered(**Stop.SETTLED.reason().facts, versions=20)

@@ -112,7 +112,7 @@ def answers_of(site: Path) -> list[dict[str, Any]]:
     return [line.content for line in Ledger(site).records(print) if (line.kind, line.version) == ("evaluate", 1)]
 
 
-@pytest.mark.parametrize("rounds", [ONE_ROUND, pytest.param(SETTLING, marks=pytest.mark.slow)], ids=["all", "settled"])
+@pytest.mark.parametrize("rounds", [ONE_ROUND, SETTLING], ids=["all", "settled"])
 def test_the_model_and_its_scores_do_not_wait_for_a_slow_sites_own_model(
     tmp_path: Path, images: Path, rounds: dict[str, Any]
 ) -> None:
@@ -134,7 +134,6 @@ def test_the_model_and_its_scores_do_not_wait_for_a_slow_sites_own_model(
     assert keys.early_events("r", report.version) not in set(federation.commits.blobs.keys(keys.root("r")))
 
 
-@pytest.mark.slow
 def test_the_report_is_that_of_a_run_without_early_scores(tmp_path: Path, images: Path) -> None:
     before = Federation(tmp_path / "before", images, without_early=tuple(SITES))
     expected = before.watched()
@@ -146,7 +145,6 @@ def test_the_report_is_that_of_a_run_without_early_scores(tmp_path: Path, images
         assert len(federation.events("delivered")) == 1
 
 
-@pytest.mark.slow
 def test_a_crash_around_the_delivery_changes_nothing(tmp_path: Path, images: Path) -> None:
     fuse, whole = Fuse(NEVER), Federation(tmp_path / "whole", images)
     left: list[int] = []
@@ -172,7 +170,6 @@ def test_a_crash_around_the_delivery_changes_nothing(tmp_path: Path, images: Pat
         assert federation.events("delivered") and len(answers_of(federation.root / "south")) == 2
 
 
-@pytest.mark.slow
 def test_a_site_that_never_finishes_its_own_model_keeps_its_scores(tmp_path: Path, images: Path) -> None:
     federation = Federation(tmp_path, images, fitting_s=inf)
     report = federation.watched({"versions": 1}, pause_s=0).report
@@ -183,7 +180,6 @@ def test_a_site_that_never_finishes_its_own_model_keeps_its_scores(tmp_path: Pat
     )
 
 
-@pytest.mark.slow
 def test_early_scores_are_checked_like_an_answer(tmp_path: Path, images: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     append = Bus.append
 
@@ -200,7 +196,6 @@ def test_early_scores_are_checked_like_an_answer(tmp_path: Path, images: Path, m
     assert build_report("r", federation.delivered.events, None).accuracy.final == final | {"south": None}
 
 
-@pytest.mark.slow
 def test_with_privacy_per_image_the_early_message_holds_only_noisy_counts(tmp_path: Path, images: Path) -> None:
     private = {"method": "clipped_logistic", "privacy": {"epsilon": 3, "unit": "image"}}
     federation, before = (
@@ -216,7 +211,6 @@ def test_with_privacy_per_image_the_early_message_holds_only_noisy_counts(tmp_pa
     assert [task.task_id for _, task in federation.done] == [task.task_id for _, task in before.done]
 
 
-@pytest.mark.slow
 def test_a_site_has_its_model_before_it_fits_its_own(
     tmp_path: Path, images: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -238,7 +232,6 @@ def test_a_site_has_its_model_before_it_fits_its_own(
     assert build_report("r", found[1].events, None).benefit
 
 
-@pytest.mark.slow
 def test_a_run_in_one_process_can_be_used_while_it_fits_the_own_models(
     tmp_path: Path, images: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

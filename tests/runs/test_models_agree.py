@@ -23,8 +23,6 @@ from tests.support.mini_clip import save_with_inner_blocks
 from tests.support.site_federation import Federation, command
 from tests.support.toys import experiment, paint
 
-pytestmark = pytest.mark.slow
-
 TINY = {"backbone": {"name": "tiny"}}
 ADAPTERS = {
     "gates": {"adapter": "gate", "clients": ["flat-0"]},

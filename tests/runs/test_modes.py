@@ -16,7 +16,6 @@ from tests.support.ticking import Crash, Work, ticking
 
 __all__ = ["images", "ticking"]
 
-pytestmark = pytest.mark.slow
 
 ROUNDS = {"versions": 4, "in_flight": 4, "quorum": 3, "floor": 3, "deadline_s": 20, "tolerance": 0, "min_updates": 2}
 

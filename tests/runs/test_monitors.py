@@ -162,7 +162,6 @@ def test_the_result_names_the_site_for_which_every_round_has_waited(sites) -> No
 @pytest.mark.parametrize(
     "rounds", [WAITING, GOING_ON, {"quorum": 2, "floor": 1, "refill": "at_arrival", "max_staleness": 9, "versions": 8}]
 )
-@pytest.mark.slow
 def test_the_last_of_equally_fast_sites_holds_nothing_up(sites, rounds: dict[str, Any]) -> None:
     outcome = sites(east=10.0, north=10.5, south=11.5).run(fedclip(rounds))
     assert not any(pace.held_up for pace in RunCatalog(settings()).timeline("r").pace)
@@ -185,7 +184,6 @@ def test_a_site_that_was_away_has_come_back(sites) -> None:
 
 @pytest.mark.parametrize("method", ["fedclip", "logistic"])
 @pytest.mark.parametrize("grace_s", [0.0, 2.0])
-@pytest.mark.slow
 def test_a_round_that_goes_on_without_a_slow_site_is_held_up_only_by_its_grace(
     sites, method: str, grace_s: float
 ) -> None:

@@ -87,9 +87,9 @@ def play(user: User, length: int, steps: list[str]) -> None:
     ("seed", "splits", "length"),
     [
         (1, "folds", 3),
-        pytest.param(3, "folds", 20, marks=pytest.mark.slow),
-        pytest.param(4, "split", 20, marks=pytest.mark.slow),
-        pytest.param(5, "both", 20, marks=pytest.mark.slow),
+        (3, "folds", 20),
+        (4, "split", 20),
+        (5, "both", 20),
     ],
 )
 def test_every_image_counts_no_test_leaks_and_the_classes_are_right(seed, splits, length, tmp_path, monkeypatch):

@@ -110,10 +110,10 @@ def undisturbed(project):
     ("arguments", "old_place", "has_cache"),
     [
         ("--resume long", "gone", True),
-        pytest.param(f"{FILE} --name long", "gone", False, marks=pytest.mark.slow),
-        pytest.param(f"{FILE} --resume long", "other", True, marks=pytest.mark.slow),
-        pytest.param("--resume long", "other", False, marks=pytest.mark.slow),
-        pytest.param("--resume long", "same", True, marks=pytest.mark.slow),
+        (f"{FILE} --name long", "gone", False),
+        (f"{FILE} --resume long", "other", True),
+        ("--resume long", "other", False),
+        ("--resume long", "same", True),
     ],
 )
 def test_an_interrupted_run_ends_as_if_it_had_stayed(project, undisturbed, arguments, old_place, has_cache):
@@ -127,7 +127,6 @@ def test_an_interrupted_run_ends_as_if_it_had_stayed(project, undisturbed, argum
     assert str(Path("images").absolute()) in Path("runs/long/experiment.yaml").read_text()
 
 
-@pytest.mark.slow
 def test_a_run_that_had_no_version_yet_starts_at_the_new_place(project, undisturbed, monkeypatch):
     def stop(*_):
         raise KeyboardInterrupt
@@ -140,7 +139,6 @@ def test_a_run_that_had_no_version_yet_starts_at_the_new_place(project, undistur
     assert sha256("--resume", "long") == undisturbed
 
 
-@pytest.mark.slow
 def test_a_finished_run_gets_its_pictures_and_more_versions(project):
     project.after()
     table(Path("images"))
@@ -161,7 +159,6 @@ def test_a_finished_run_gets_its_pictures_and_more_versions(project):
         quorate.load("short").report(pictures=True)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "cause"),
     [
@@ -181,7 +178,6 @@ def test_other_images_are_refused_and_the_run_can_still_go_on(project, change, c
     assert sha256(FILE, "--name", "long", "--set", "data.params.root=../kept")
 
 
-@pytest.mark.slow
 def test_other_captions_are_refused_after_a_move(project):
     project.after()
     rows = (f"{file},a {file.parent.name} spot {file.stem},{file.parts[1]}\n" for file in Path().glob("*/*/*/*.png"))
@@ -195,7 +191,6 @@ def test_other_captions_are_refused_after_a_move(project):
     assert sha256("--resume", "long")
 
 
-@pytest.mark.slow
 def test_a_run_goes_on_in_its_place_after_a_few_images_were_edited(project):
     project.after(interrupted_run)
     repaint(Path("images"), "flat/blue/00[01].png")
@@ -204,7 +199,6 @@ def test_a_run_goes_on_in_its_place_after_a_few_images_were_edited(project):
     assert "image/jpeg" in Path("long.html").read_text()
 
 
-@pytest.mark.slow
 def test_other_images_at_the_same_path_are_refused_on_another_machine(project):
     project.after(interrupted_run)
     shutil.rmtree(project.root / "cache")
@@ -212,7 +206,6 @@ def test_other_images_at_the_same_path_are_refused_on_another_machine(project):
     assert "none of the images" in refusal("run", "--resume", "long")
 
 
-@pytest.mark.slow
 def test_a_run_finds_the_model_that_it_started_from_and_no_other(project):
     project.after(first_run)
     sha256(FILE, "--name", "other", "--set", "seed=1")
@@ -224,7 +217,6 @@ def test_a_run_finds_the_model_that_it_started_from_and_no_other(project):
     assert sha256("--resume", "long") == undisturbed
 
 
-@pytest.mark.slow
 def test_weights_in_the_project_move_with_it(project):
     project.after(first_run)
     command("export", "first", "--to", "export")
@@ -237,7 +229,6 @@ def test_weights_in_the_project_move_with_it(project):
     assert quorate.load("own").predict("images/flat/blue/000.png")
 
 
-@pytest.mark.slow
 def test_seeds_from_before_and_after_a_move_are_one_group(project):
     project.after()
     command("run", FILE, "--seeds", "0")

@@ -11,8 +11,6 @@ from quorate.workers.execution import heartbeat
 from tests.support.site_federation import Federation
 from tests.support.toys import COLOURS, paint
 
-pytestmark = pytest.mark.slow
-
 NOISE = {"protection": "noise"}
 TABLE = {"name": "csv", "params": {"file": "images/images.csv", "columns": {"group": "patient"}}}
 PRIVATE = {"privacy": {"epsilon": 8}, "evaluate": {"every": 2, "personal": True}, "rounds": {"versions": 4}}

@@ -107,7 +107,6 @@ def for_visitors(result):
     return quorate.load(result.folder, variant="visitors", plugins=[WIDE])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "inner_blocks"),
     [("fedclip", False), ("logistic", False), ("logistic", True), (NARROW, True), (WIDE, True)],
@@ -126,13 +125,11 @@ def test_visitors_and_held_out_owners_get_the_mix_and_the_others_the_same_model_
     np.testing.assert_array_equal(logits(mixed), logits(plain))
 
 
-@pytest.mark.slow
 def test_a_held_out_owner_is_scored_with_the_mix(briefly):
     plain, mixed = (briefly("ridge", share).details.accuracy.held_out["striped"] for share in (0, 0.9999))
     assert plain.final != plain.zero_shot == mixed.final
 
 
-@pytest.mark.slow
 def test_zero_shot_that_only_guesses_is_neither_in_the_model_nor_in_the_score(briefly, monkeypatch):
     monkeypatch.setattr(zero_shot_share, "LEAST_SKILL", 0.9)
     plain, asked = (briefly("ridge", share) for share in (0, 0.9999))
@@ -140,7 +137,6 @@ def test_zero_shot_that_only_guesses_is_neither_in_the_model_nor_in_the_score(br
     assert not read_adapter(asked.adapter_file).facts.zero_shot_for_visitors
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("steps", [0, 1])
 def test_a_lowered_share_is_in_the_model_and_in_the_held_out_score(briefly, monkeypatch, steps):
     monkeypatch.setattr(MixCounts, "bears", lambda _, step: step <= steps)
@@ -150,7 +146,6 @@ def test_a_lowered_share_is_in_the_model_and_in_the_held_out_score(briefly, monk
     assert result.details.accuracy.held_out["striped"].final == pytest.approx(share_right(visitors, "striped"))
 
 
-@pytest.mark.slow
 def test_an_export_has_the_mix_for_visitors(briefly, monkeypatch):
     result, file = briefly("fedclip", SHARE), files("striped")[0]
     exported = result.export("mixed")
@@ -174,7 +169,6 @@ def test_a_method_with_variants_or_personal_models_refuses_the_key():
             read(values | {"method": method}, None, {})
 
 
-@pytest.mark.slow
 def test_a_model_without_the_mix_has_no_trace_of_it(briefly):
     result = briefly("ridge", 0)
     assert "zero_shot_" not in read_adapter(result.adapter_file).facts.model_dump_json()

@@ -31,7 +31,6 @@ def recommended(sites, versions=4, **changes):
     return read(document | changes, "r", {"rounds": {"versions": versions}})
 
 
-@pytest.mark.slow
 def test_logistic_learns_from_a_site_that_joins(images, tmp_path):
     sites = scripted(tmp_path / "grown", images)
     sites.stop_at(recommended(SITES, 30, **ALL_VERSIONS), 2)

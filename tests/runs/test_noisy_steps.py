@@ -87,10 +87,8 @@ def test_a_plan_names_the_method_that_has_no_noisy_steps(images: Path, method: s
     "keys",
     [
         {"method": {"name": "fedclip"}},
-        pytest.param({"method": {"name": "fedprox"}, "secure_aggregation": True}, marks=pytest.mark.slow),
-        pytest.param(
-            {"method": FEDAVG, "aggregator": {"name": "median"}, "codec": {"name": "int8"}}, marks=pytest.mark.slow
-        ),
+        {"method": {"name": "fedprox"}, "secure_aggregation": True},
+        {"method": FEDAVG, "aggregator": {"name": "median"}, "codec": {"name": "int8"}},
     ],
     ids=["fedclip", "masked", "median of compressed updates"],
 )
@@ -109,7 +107,6 @@ def test_a_parameter_that_would_couple_patients_is_refused(images: Path, written
         small(images, method={"name": "fedclip", "params": written}, privacy=PRIVACY)
 
 
-@pytest.mark.slow
 def test_a_late_update_of_the_opening_counts_in_no_later_round(tmp_path: Path, images: Path) -> None:
     """The opening goes on without a slow owner only when its task has timed out."""
     (tmp_path / "trace.yaml").write_text("flat-0: 2.5")
@@ -129,7 +126,6 @@ def trained(name: str, images: Path, **keys: Any) -> quorate.Result:
     return quorate.run(asked | keys, verbose=False)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("earlier", "later"),
     [

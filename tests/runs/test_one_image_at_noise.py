@@ -249,8 +249,7 @@ def cases():
             is_during = name.split(" ", 1)[1] in ("deleted", "cut off", "with another patient", "another one")
             times = ["before", "a task", "a restart", "a new cache"] if is_during else ["before"]
             for when in times if layout in ("split", "patients") else times[:1]:
-                marks = [] if layout == "patients" and is_during else [pytest.mark.slow]
-                yield pytest.param(layout, when, change, id=f"{layout}, {name}, {when}", marks=marks)
+                yield pytest.param(layout, when, change, id=f"{layout}, {name}, {when}")
 
 
 @pytest.mark.parametrize(("layout", "when", "change"), list(cases()))

@@ -19,8 +19,6 @@ from quorate.schemas.scores._trust import FOUND, SEARCHED
 from tests.support.findings import FINDINGS
 from tests.support.site_federation import TOY, command
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(autouse=True)
 def here(tmp_path, monkeypatch):

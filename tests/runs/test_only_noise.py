@@ -69,7 +69,6 @@ def test_shared_noise_keeps_the_floor_for_which_the_shares_are_sized():
     assert (rounds.quorum, rounds.floor, rounds.max_staleness) == (4, 4, 0)
 
 
-@pytest.mark.slow
 def test_a_slow_site_counts_in_most_versions_without_holding_up_the_rest(sites):
     sites.seconds = dict.fromkeys(FOUR, 1.0) | {"south": SLOW_S}
     outcome = sites.run(private())
@@ -82,7 +81,6 @@ def test_a_slow_site_counts_in_most_versions_without_holding_up_the_rest(sites):
     assert spent(sites, "south") < spent(sites, "north") == pytest.approx(8, abs=1e-3)
 
 
-@pytest.mark.slow
 def test_a_slow_site_is_in_every_opening_round_of_noisy_steps_and_loses_no_update(sites):
     sites.seconds = dict.fromkeys(FOUR, 1.0) | {"south": SLOW_S}
     made = private(method="fedavg", model={"backbone": BACKBONE, "standardise": True}, rounds={"versions": 20})
@@ -92,7 +90,6 @@ def test_a_slow_site_is_in_every_opening_round_of_noisy_steps_and_loses_no_updat
     assert outcome.report.ledger["south"].asked == sum(has_counted) and outcome.report.noisy_scores
 
 
-@pytest.mark.slow
 def test_nobody_spends_while_a_site_still_encodes(sites):
     sites.is_scripted = True
     sites.troubles = [Work("south", "encode", seconds=200)]
@@ -100,7 +97,6 @@ def test_nobody_spends_while_a_site_still_encodes(sites):
     assert members(outcome) == [set(FOUR)] * VERSIONS
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("named", "dead"), [(FOUR, FOUR[2:]), (FOUR[:3], FOUR[2:3]), (FOUR[:2], FOUR[1:2])], ids=len)
 def test_dead_sites_neither_pause_nor_end_the_run(sites, named, dead):
     sites.is_scripted = True
@@ -112,7 +108,6 @@ def test_dead_sites_neither_pause_nor_end_the_run(sites, named, dead):
     assert training_s(outcome) < 2 * private().rounds.deadline_s
 
 
-@pytest.mark.slow
 def test_one_of_a_pair_does_not_begin_alone(sites):
     sites.is_scripted = True
     sites.troubles = [Trouble("north", "describe", seconds=700)]
@@ -120,7 +115,6 @@ def test_one_of_a_pair_does_not_begin_alone(sites):
     assert members(outcome) == [set(FOUR[:2])] * VERSIONS
 
 
-@pytest.mark.slow
 def test_a_run_without_privacy_ends_at_once_with_the_cure_and_gets_nothing(sites):
     report = runs.execute(plan(joint(method="logistic")), sites.runtime(), "r", ignore).report
     assert (report.status, report.version) == ("failed", 0) and sites.clock.now() < 10
@@ -128,7 +122,6 @@ def test_a_run_without_privacy_ends_at_once_with_the_cure_and_gets_nothing(sites
     assert {record.what for site in FOUR for record in Ledger(sites.root / site).records(ignore)} == {"refusal"}
 
 
-@pytest.mark.slow
 def test_the_report_and_the_card_record_the_level_of_each_site_also_of_a_late_one(sites):
     sites.settings["west"]["policy"] = {"protection": "none"}
     sites.troubles = [Trouble("west", "describe", seconds=35)]
@@ -143,7 +136,6 @@ def test_the_report_and_the_card_record_the_level_of_each_site_also_of_a_late_on
     assert Totals(kept_versions.journal(kept)).levels == {"north": "noise"}
 
 
-@pytest.mark.slow
 def test_a_simulation_adds_no_noise_and_says_that_real_sites_will(images, tmp_path):
     made = joint(sites=None, data={"params": {"root": str(images / "south")}}, method="logistic")
     outcome = run(made, tmp_path)

@@ -82,7 +82,6 @@ MORE_STEPS = {"tripleplay": {"epochs": 15}, "zoopfl": {"pretrain_versions": 0, "
 """An epoch is one step here."""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("method", ["centralised", *FAMILY])
 def test_each_model_of_a_method_stores_the_moments_and_learns(head, method):
     changes = PUBLIC if method in ("feddf", "fedmd", "perada") else {}
@@ -94,7 +93,6 @@ def test_each_model_of_a_method_stores_the_moments_and_learns(head, method):
     assert share_right(quorate.load(result.folder, owner=None if has_one_model else "flat-0"), "flat") > 0.6
 
 
-@pytest.mark.slow
 def test_the_export_and_onnx_predict_the_same(head):
     exported = quorate.load(head.export("standardised"))  # it checks that load.py answers as the model does
     np.testing.assert_allclose(exported.predict_proba(files("noisy")), head.predict_proba(files("noisy")), atol=1e-5)
@@ -102,7 +100,6 @@ def test_the_export_and_onnx_predict_the_same(head):
     assert "visitors" not in Path("standardised/README.md").read_text(encoding="utf-8")
 
 
-@pytest.mark.slow
 def test_the_server_predicts_the_same(head, monkeypatch):
     answers, file = [], files("noisy")[0]
 
@@ -230,7 +227,6 @@ def test_a_site_whose_policy_forbids_it_sends_no_moments(images, tmp_path, sende
     assert "model.standardise: false" in str(refusal)
 
 
-@pytest.mark.slow
 def test_a_masked_run_survives_crashes(images, tmp_path, sweep):
     experiment = at_sites(secure_aggregation=True, rounds={"versions": 2, "min_updates": 1})
     assert_sites_survive_crashes(lambda root: federation(root, images), experiment, tmp_path, sweep)

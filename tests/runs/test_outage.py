@@ -20,7 +20,7 @@ from quorate.workers.execution import heartbeat
 from tests.support.crashes import counted_run, facts, operations, places
 from tests.support.embedded import Fuse, run, runtime
 from tests.support.small_runs import MODES, small
-from tests.support.tiers import Sweep
+from tests.support.sweeps import Sweep
 from tests.support.toys import paint
 
 

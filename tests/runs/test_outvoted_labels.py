@@ -139,7 +139,6 @@ def test_only_the_late_site_that_tips_the_vote_causes_a_warning():
     assert [len(list(late_site_warnings(at_sites(count=6), sites[:n]))) for n in (4, 5, 6)] == [0, 1, 0]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("simulation", [unknown_stars, class_of_one_owner])
 def test_check_submit_and_run_give_the_same_warning(simulation):
     asked = simulation()
@@ -148,13 +147,11 @@ def test_check_submit_and_run_give_the_same_warning(simulation):
     assert warning in quorate.run(asked, verbose=False).details.warnings
 
 
-@pytest.mark.slow
 def test_a_run_at_sites_names_the_label(tmp_path):
     report = Hospitals(tmp_path, ONE_RECORDS_STARS, count=20).run(**MEDIAN, use_all_labels=False).report
     assert report.status == "finished" and WARNING in "".join(report.warnings)
 
 
-@pytest.mark.slow
 def test_the_cure_learns_the_label_that_the_median_does_not():
     longer = {"method": {"name": "fedavg", "params": {"epochs": 5}}, "rounds": THREE | {"versions": 10}}
     asked = unknown_stars() | longer

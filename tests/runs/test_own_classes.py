@@ -18,8 +18,6 @@ from tests.support.api_experiments import asked
 from tests.support.command_line import quorate as command  # noqa: F401
 from tests.support.toys import ToyBackbone, paint
 
-pytestmark = pytest.mark.slow
-
 BUGGY = """\
 from torch import nn
 from quorate.plugin import Method

@@ -59,7 +59,6 @@ def run(name, frames, owners=1, *, use_all_labels=True, **evaluate):
     return quorate.run(asked, verbose=False)
 
 
-@pytest.mark.slow
 def test_a_run_with_twenty_frames_of_each_patient_says_what_one_with_one_frame_says():
     one, twenty = run("one", 1), run("twenty", FRAMES)
     first, second = one.details.reliability, twenty.details.reliability
@@ -68,7 +67,6 @@ def test_a_run_with_twenty_frames_of_each_patient_says_what_one_with_one_frame_s
     assert not any("mislead" in verdict for verdict in (*one.verdicts, *twenty.verdicts))
 
 
-@pytest.mark.slow
 def test_a_patient_counts_once_whose_frames_are_at_several_owners():
     result = run("shared", FRAMES, owners=4, use_all_labels=False)
     assert result.details.reliability.grouped_pairs == 20 * FRAMES * (FRAMES - 1) // 2
@@ -77,7 +75,6 @@ def test_a_patient_counts_once_whose_frames_are_at_several_owners():
     assert sum(own["repeats"] for own in sums) == 20 * (FRAMES - 1)
 
 
-@pytest.mark.slow
 def test_a_personal_model_is_told_the_pairs_of_its_validation_images(monkeypatch):
     told, measure = [], personal_model.confidence
     monkeypatch.setattr(personal_model, "confidence", lambda *given: told.append(given[2]) or measure(*given))
@@ -85,7 +82,6 @@ def test_a_personal_model_is_told_the_pairs_of_its_validation_images(monkeypatch
     assert told == [20 * FRAMES * (FRAMES - 1) // 2]
 
 
-@pytest.mark.slow
 def test_a_site_that_keeps_its_sums_calibrates_its_copy_on_patients(tmp_path, monkeypatch):
     def temperature(name, frames):
         monkeypatch.chdir(tmp_path)

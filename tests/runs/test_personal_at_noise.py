@@ -81,7 +81,6 @@ def sites(_finished: tuple, monkeypatch: pytest.MonkeyPatch) -> Federation:
     return _finished[0]
 
 
-@pytest.mark.slow
 def test_predict_uses_the_personal_model_and_names_it(sites: Federation) -> None:
     images = sites.images / "north" / "blue"
     default, joint = _predicted("r", images), _predicted("r", images, "--variant", "all")
@@ -98,7 +97,6 @@ def _served(model: str, *more: str) -> Result:
         return CliRunner().invoke(cli, ["serve", model, "--port", "0", *PLUGIN, *more])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("model", ["r", "r@5", "copy"])
 def test_serve_demands_a_choice_of_model(sites: Federation, tmp_path: Path, monkeypatch, model: str) -> None:
     if model == "copy":  # as in a container, which has no site.yaml
@@ -112,14 +110,12 @@ def test_serve_demands_a_choice_of_model(sites: Federation, tmp_path: Path, monk
         assert "serving r" in served.stdout and f"this is the {name}" in served.stderr
 
 
-@pytest.mark.slow
 def test_serve_needs_no_choice_where_there_is_one_model(sites: Federation, tmp_path: Path) -> None:
     command("export", "r", "--to", str(tmp_path / "joint"), *PLUGIN)
     assert "serving r, version 5" in _served(str(tmp_path / "joint")).stdout
     assert "serving r, version 0" in _served("r@0").stdout
 
 
-@pytest.mark.slow
 def test_serve_of_the_joint_model_says_that_the_personal_one_has_the_flag(sites: Federation) -> None:
     joint, own = _served("r", "--variant", "all"), _served("r", "--owner", "north")
     assert "flags: unfamiliar" in own.stdout and "flags: none" in joint.stdout
@@ -127,14 +123,12 @@ def test_serve_of_the_joint_model_says_that_the_personal_one_has_the_flag(sites:
     assert "personal model" in note and "without privacy" not in note
 
 
-@pytest.mark.slow
 def test_the_site_flags_images_unlike_its_own(sites: Federation, tmp_path: Path) -> None:
     Image.new("RGB", (8, 8), "white").save(tmp_path / "blank.png")
     assert _predicted("r", tmp_path / "blank.png")[0]["unfamiliar"]
     assert sum(image["unfamiliar"] for image in _predicted("r", sites.images / "north")) <= 45
 
 
-@pytest.mark.slow
 def test_the_owner_is_told_both_scores(sites: Federation, _finished: tuple) -> None:
     row, told = _row(sites), _finished[2][-1].text
     assert re.findall(r"[\d.]+ %(?! interval)", told) == [
@@ -143,7 +137,6 @@ def test_the_owner_is_told_both_scores(sites: Federation, _finished: tuple) -> N
     assert re.search(rf"{percent(row['joint'], '')} +{percent(row['personal'], '')}", command("runs"))
 
 
-@pytest.mark.slow
 def test_only_the_export_of_a_named_owner_holds_anything_exact(sites: Federation, _finished, tmp_path: Path) -> None:
     central = read_adapter(run_folder.save(_finished[1], _experiment(model="tiny"), tmp_path) / run_folder.ADAPTER)
     command("export", "r", "--to", str(tmp_path / "plain"), *PLUGIN)
@@ -160,7 +153,6 @@ def test_only_the_export_of_a_named_owner_holds_anything_exact(sites: Federation
     assert _predicted(str(tmp_path / "own"), sites.images / "east") == _predicted("r", sites.images / "east")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("more", [(), ("--owner", "north")], ids=["joint", "personal"])
 def test_a_card_says_what_left_this_site_and_names_its_level(sites: Federation, tmp_path: Path, more: tuple) -> None:
     card = _card(tmp_path / "export", *more)
@@ -168,7 +160,6 @@ def test_a_card_says_what_left_this_site_and_names_its_level(sites: Federation, 
     assert Kind.CONFIRMED in card and Kind.NAMES not in card and Kind.DIGESTS not in card
 
 
-@pytest.mark.slow
 def test_without_validation_images_the_test_images_calibrate_and_set_the_flag(tmp_path: Path, monkeypatch) -> None:
     steps, calibrate = [], Alone._calibrated_by_test
 
@@ -192,7 +183,6 @@ def test_without_validation_images_the_test_images_calibrate_and_set_the_flag(tm
         assert float(after["factor"]) == 0.5
 
 
-@pytest.mark.slow
 def test_a_small_site_is_told_what_its_model_lacks_and_why(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr(Alone, "_calibrated_by_test", lambda alone, turn, personal: personal)  # as without test images
     sites = _sites(tmp_path, monkeypatch, per_class=12)
@@ -202,13 +192,11 @@ def test_a_small_site_is_told_what_its_model_lacks_and_why(tmp_path: Path, monke
     assert "probabilities are not calibrated" in _card(tmp_path / "own", "--owner", "north")
 
 
-@pytest.mark.slow
 def test_the_personal_model_never_reaches_the_store(sites: Federation) -> None:
     stored = {name for file in (sites.root / "blobs").rglob("*.safetensors") for name in unpack(file.read_bytes())}
     assert stored == {"weight", "bias"}
 
 
-@pytest.mark.slow
 def test_a_site_that_was_offline_at_the_end_makes_its_personal_model_later(tmp_path: Path, monkeypatch) -> None:
     sites = _sites(tmp_path, monkeypatch)
     sites.troubles = [Trouble("north", "evaluate", 5)]
@@ -218,7 +206,6 @@ def test_a_site_that_was_offline_at_the_end_makes_its_personal_model_later(tmp_p
     assert _row(sites)["personal"] > 0.8
 
 
-@pytest.mark.slow
 def test_a_site_adapts_fedclip_too_whatever_the_experiment_asks_for(tmp_path: Path, monkeypatch) -> None:
     sites = _sites(tmp_path, monkeypatch)
     sites.run(_experiment(method="fedclip", evaluate={"every": 0, "alone": False, "personal": False}))

@@ -35,7 +35,6 @@ def test_a_measured_run_is_on_the_page_and_is_not_repeated(tmp_path):
     assert "added 0.0 points" in page.text(tmp_path)
 
 
-@pytest.mark.slow
 def test_the_default_is_on_the_page_beside_pooled_data(tmp_path):
     made = experiment(paint(tmp_path / "images"), **DEFAULT)
     cells, file = [Cell("logistic", "toys", made)], results.file_of("default", tmp_path)
@@ -46,7 +45,6 @@ def test_the_default_is_on_the_page_beside_pooled_data(tmp_path):
     assert (run.numbers["other_owners_joint"], run.numbers["versions"]) == (1, 2)
 
 
-@pytest.mark.slow
 def test_the_pooled_baseline_does_not_learn_from_the_fold_that_tests_it(tmp_path):
     owners = baselines.folds(experiment(paint(tmp_path / "images"), **DEFAULT), Features(TOY, tmp_path), tmp_path)
     for owner in owners:
@@ -85,7 +83,6 @@ def test_a_third_of_the_images_stays_outside_the_runs_of_all_methods(tmp_path):
     assert outside == names_in(images) - inside and len(inside) == 2 * len(outside) > 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("method", ["ridge", "local_only"])
 def test_joint_and_personal_models_are_scored_on_the_outside_images(tmp_path, monkeypatch, method):
     inside = all_methods.set_aside(paint(tmp_path / "images"), tmp_path)

@@ -24,7 +24,6 @@ from tests.support.small_runs import events
 from tests.support.ticking import TickingClock
 from tests.support.toys import ToyBackbone
 
-pytestmark = pytest.mark.slow
 DEADLINE_S = 10
 
 

@@ -381,7 +381,6 @@ class Watching(io.RawIOBase):
         return len(data)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("form", [[], ["--csv"], ["--json"]], ids=str)
 def test_memory_does_not_grow_with_the_number_of_images(run, form, tmp_path, monkeypatch):
     monkeypatch.setattr(given_images, "AHEAD", 50)

@@ -67,7 +67,6 @@ def test_a_client_joins_late_and_another_leaves_for_good(images: Path, tmp_path:
     assert outcome.report.version == 6
 
 
-@pytest.mark.slow
 def test_an_owner_that_comes_after_the_end_is_named_and_the_card_does_not_count_it(
     images: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -29,7 +29,6 @@ from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import paint
 from tests.support.videos import film
 
-slow = pytest.mark.slow
 QUICK = {"model": {"backbone": BACKBONE}, "rounds": {"versions": 2}, "evaluate": JOINT_ONLY}
 
 
@@ -49,7 +48,6 @@ def test_init_writes_the_protection_of_default_sites_and_offers_shared_noise():
     assert read(yaml.safe_load(text.replace("# secure_aggregation", "secure_aggregation")), "r", {}).secure_aggregation
 
 
-@slow
 @pytest.mark.parametrize(("asked", "said"), [({}, "the full noise"), ({"secure_aggregation": True}, "a share of")])
 def test_train_shares_the_noise_only_if_asked_and_says_which(asked, said, capsys):
     images = paint(Path("images"), domains=SITES)
@@ -103,7 +101,6 @@ def of_the_same_patient(file, target):
     Image.open(file).point(lambda level: level // 2).rotate(45).save(target)
 
 
-@slow
 @pytest.mark.parametrize(
     ("relate", "params"),
     [(shutil.copy, {}), (saved_again, {}), (of_the_same_patient, {"roles": {"group": ["name:1"]}})],
@@ -151,7 +148,6 @@ def test_a_connected_site_that_the_run_leaves_out_is_named_however_full_the_scre
     assert all("west" in text and "`sites`" in text and "vault" not in text for text in findings.warnings)
 
 
-@slow
 def test_check_and_submit_name_it(four_sites):
     four_sites("online")
     Path("joint.yaml").write_text(yaml.safe_dump({"name": "joint", "sites": list(SITES), "method": "logistic"} | QUICK))

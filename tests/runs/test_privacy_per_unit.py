@@ -203,7 +203,6 @@ def masked_run(root: Path, images: Path, fuse: Fuse) -> Outcome:
     return outcome
 
 
-@pytest.mark.slow
 def test_masked_sites_spend_their_budget_once_through_crashes_and_resends(tmp_path: Path, images: Path) -> None:
     crashes = 0
     while True:

@@ -12,8 +12,6 @@ from tests.support.api_experiments import asked
 from tests.support.findings import FINDINGS, LOGISTIC, Hospitals, draw, write_table
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.slow
-
 FAINT = {"privacy": {"epsilon": 1000}, "rounds": {"versions": 12}}
 """These sets are tiny, and the noise has no seed."""
 COLUMNS = {"north": FINDINGS, "south": FINDINGS[:2], "west": FINDINGS[:2]}

@@ -201,7 +201,6 @@ def test_a_site_with_a_partition_is_one_owner_with_noise_and_says_so(tmp_path):
     assert AS_ONE_OWNER in [line["event"] for line in logs] and site.train()
 
 
-@pytest.mark.slow
 def test_a_simulation_with_ten_identical_files_keeps_its_epsilon(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     own = paint(tmp_path / "own", per_class=8)

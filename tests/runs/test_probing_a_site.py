@@ -73,7 +73,6 @@ class Probe:
         self.bench.office.setting = self.bench.office.put(f"setting-{next(self.numbers)}", canonical(setting))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_rare_image", [False, True])
 @pytest.mark.parametrize("later", [{"classes": (*CLASSES, "rare")}, {"evaluate": {"test_share": 0.5}}])
 def test_a_run_that_chooses_other_images_is_refused_whatever_the_site_has(later, has_rare_image, tmp_path) -> None:
@@ -87,14 +86,12 @@ def test_a_run_that_chooses_other_images_is_refused_whatever_the_site_has(later,
     assert probe.spent() <= 1
 
 
-@pytest.mark.slow
 def test_a_right_guess_of_the_number_of_images_changes_no_score(tmp_path: Path) -> None:
     probe = Probe(tmp_path, per_class=100)
     probe.begin(8, earlier=EarlierRun(run="unknown", seed=0, images_in_folds=300))
     assert sum(probe.scores(probe.model())["outcomes"]) > 25  # about 60
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("keys", [{}, {"method": {"name": "fedavg"}, "model": PLAIN}], ids=["one sum", "noisy steps"])
 def test_a_failure_after_the_noise_costs_as_much_as_an_update(keys: dict, tmp_path: Path) -> None:
     probe = Probe(tmp_path)
@@ -103,7 +100,6 @@ def test_a_failure_after_the_noise_costs_as_much_as_an_update(keys: dict, tmp_pa
     assert probe.spent() == pytest.approx(8, abs=0.01)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("keys", [{}, {"method": {"name": "fedavg"}, "model": PLAIN}], ids=["one sum", "noisy steps"])
 def test_failures_before_and_after_an_update_cost_nothing_more(keys: dict, tmp_path: Path) -> None:
     probe = Probe(tmp_path)
@@ -114,7 +110,6 @@ def test_failures_before_and_after_an_update_cost_nothing_more(keys: dict, tmp_p
     assert probe.spent() == pytest.approx(8, abs=0.01)
 
 
-@pytest.mark.slow
 def test_steps_that_take_too_long_cost_nothing_and_may_be_taken_again(tmp_path: Path) -> None:
     probe = Probe(tmp_path)
     probe.begin(8, method={"name": "fedavg"}, model=PLAIN)
@@ -125,7 +120,6 @@ def test_steps_that_take_too_long_cost_nothing_and_may_be_taken_again(tmp_path: 
     assert probe.ask("train", model)["results"]
 
 
-@pytest.mark.slow
 def test_steps_that_fail_are_not_taken_again_for_free(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     calls = []
     monkeypatch.setattr("quorate.learning.local.local_update", lambda *given: calls.append(given) or 1 / 0)
@@ -137,7 +131,6 @@ def test_steps_that_fail_are_not_taken_again_for_free(tmp_path: Path, monkeypatc
     assert probe.spent() == pytest.approx(8, abs=0.01)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("method", "has_scores"), [("perada", False), ("pfedmac", True)])
 def test_no_score_leaves_of_a_personal_model_without_noise(method: str, has_scores: bool, tmp_path: Path) -> None:
     params = {"distilled": 0} if method == "perada" else {"outer_steps": 1}

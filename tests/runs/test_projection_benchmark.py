@@ -41,26 +41,22 @@ def test_only_sums_of_the_others_features_take_the_others_out(has_gram):
     assert attack(Seen(weights @ features, own, others, has_gram))[1] > 0.5
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("trouble", [SLOW, DEAD])
 def test_sums_of_logistic_without_an_owner_give_its_mean_feature(experiment, trouble):
     assert attack(observe(experiment, "south-0", trouble)) == pytest.approx((1, 0), abs=0.001)
 
 
-@pytest.mark.slow
 def test_sums_of_all_owners_do_not(experiment):
     cosine, residue = attack(observe(experiment, "south-0", PRESENT))
     assert cosine < 0.9 and residue > 0.5
 
 
-@pytest.mark.slow
 def test_sgd_after_an_opening_round_takes_the_others_out(experiment):
     name, params = CASES["fedavg-gate-sgd"]
     experiment |= {"method": {"name": name, "params": params}, "model": {"backbone": "small", "standardise": True}}
     assert attack(observe(experiment, "south-0", DEAD))[1] < 0.01
 
 
-@pytest.mark.slow
 def test_masked_sums_of_narrow_gates_leave_much_of_the_others(experiment):
     experiment |= {"method": {"name": "fedclip", "params": {"preset": "narrow"}}, "secure_aggregation": True}
     assert attack(observe(experiment, "south-0", DEAD))[1] > 0.1

@@ -99,7 +99,6 @@ def test_init_writes_nothing_after_a_mistake(words, fact):
     assert not list(Path().glob("*.*ml"))
 
 
-@pytest.mark.slow
 def test_the_folder_is_relative_to_the_file(monkeypatch):
     Path("plans").mkdir()
     init("fedmd", "--to", "plans/e.yaml")
@@ -122,7 +121,6 @@ def test_a_folder_among_the_owners_images_is_no_owner():
     assert "2 owners, 2 classes" in init("fedmd", public="data/unlabelled")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["mistyped", "empty", "truncated", "too few"])
 def test_check_and_run_name_what_is_wrong_with_the_folder(fault):
     asked = quorate.init("data", method="feddf", backbone="tiny", public="spare", verbose=False)
@@ -140,14 +138,12 @@ def test_check_and_run_name_what_is_wrong_with_the_folder(fault):
         quorate.run(asked, **SHORT)
 
 
-@pytest.mark.slow
 def test_check_warns_of_few_images_and_of_those_of_the_owners():
     asked = quorate.init("data", method="fedmd", backbone="tiny", public="spare", verbose=False)
     assert any("6 public images" in warning for warning in quorate.check(asked).warnings)
     assert any("test images" in warning for warning in quorate.check(asked, public=folder("data")).warnings)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("method", METHODS)
 def test_a_plain_folder_is_distilled_on_without_an_edit(method):
     assert "6 images" in init(method)
@@ -162,7 +158,6 @@ def test_a_plain_folder_is_distilled_on_without_an_edit(method):
         assert not np.array_equal(one, other)
 
 
-@pytest.mark.slow
 def test_a_run_in_which_some_distillations_fail_finishes_and_counts_them(tmp_path):
     asked = small(paint(Path("images").absolute()), method={"name": "fedmd"}, public=folder("spare"))
     Path("spare").rename("away")
@@ -173,7 +168,6 @@ def test_a_run_in_which_some_distillations_fail_finishes_and_counts_them(tmp_pat
     assert "spare" in report.warnings[0] and f"1 of {SYNC['versions']}" in report.warnings[1]
 
 
-@pytest.mark.slow
 def test_a_run_in_which_every_distillation_fails_reads_as_a_success_nowhere():
     init("fedmd")
     Path("spare/0.png").write_bytes(Path("spare/0.png").read_bytes()[:-30])
@@ -193,7 +187,6 @@ def test_a_run_in_which_every_distillation_fails_reads_as_a_success_nowhere():
     assert (report["status"], report["accuracy"]["mean"], report.get("benefit")) == ("failed", None, None)
 
 
-@pytest.mark.slow
 def test_with_sites_the_pool_distils_and_a_run_without_any_distillation_fails(tmp_path):
     federation, asked = Federation(tmp_path), {"method": {"name": "feddf"}, "public": folder("spare")}
     assert federation.run("whole", **asked).report.status == "finished"

@@ -81,7 +81,6 @@ def test_submit_needs_a_service(simulation):
         quorate.SubmittedRun("toy")
 
 
-@pytest.mark.slow
 def test_a_handle_waits_for_the_result_and_can_be_found_again(service, simulation, capsys, monkeypatch):
     run = quorate.submit(simulation, rounds={"versions": 3})
     assert (run.name, run.has_ended, run.progress) == ("toy", False, None)

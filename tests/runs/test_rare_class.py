@@ -10,8 +10,6 @@ from tests.support.embedded import run
 from tests.support.hospitals import BACKBONE, SITES, Federation
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def images(tmp_path_factory):

@@ -90,7 +90,6 @@ def test_the_users_column_wins_and_the_next_step_reads_the_same(model):
     assert next_step(found, Typed())[1] == "quorate review IMAGES --role group=unit"
 
 
-@pytest.mark.slow
 def test_adapt_learns_the_column_of_the_run(model):
     with open_model(Wanted(str(model.folder), plugins=[TOY])) as opened:
         adapted = adapt(opened, listed("new", "noisy"), Choices())
@@ -277,7 +276,6 @@ def test_no_advice_undoes_the_corrections_of_a_review():
     assert "the run had" not in read("new-review.csv", {"columns": {"label": "final"}})[1]
 
 
-@pytest.mark.slow
 def test_at_a_site_the_choices_are_those_of_its_file(tmp_path):
     data = {"params": {"root": "images", "classes": {"green": "blue"}}}
     outcome = Federation(tmp_path, {"data": data}).run("joint", method={"name": "logistic"})

@@ -126,7 +126,6 @@ def assert_all_agree(run, *words, per=(), images=IMAGES, patients=PATIENTS):
     "template",
     ["data/{c}/{p}{i}.png", "data/{o}/{c}/{p}{i}.JPG", "data/{s}/{c}/{s}{p}{i}.Png"],
 )
-@pytest.mark.slow
 def test_folders(run, template):
     draw(template)
     assert_all_agree(run, "data", images=len(expand(template, **VALUES)))
@@ -194,14 +193,12 @@ def test_links_that_lead_nowhere(run, link, target):
         ("data/{c}/{p}_{side}.png", "folder1+name:1", "{group}/{group:1}"),
     ],
 )
-@pytest.mark.slow
 def test_the_rule_that_init_writes(run, template, group, rule):
     draw(template, side=("left", "right"), letter="ab")
     words = ["--role", f"group={group}"] if group else []
     assert assert_all_agree(run, "data", *words, per=[rule])["groups"] == [rule]
 
 
-@pytest.mark.slow
 def test_every_rule_that_init_can_write_gives_the_groups_of_training():
     names = ["c7_left_1", "C07_right_1", "c7", "7a", "7b", "v-1-frame2", "v-1-frame3", "x (1)", "x (2)", "s.rf.1", "_"]
     draw("data/{c}/{o}/{name}.png", name=names)

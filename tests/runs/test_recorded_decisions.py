@@ -120,14 +120,12 @@ def assert_as_recorded(case, sites):
     assert found == recorded.get(case), f"the record would now be:\n{found}"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("case", list(cases()))
 def test_the_engine_decides_as_recorded(case, ticking):
     ticking.is_scripted = "same-members" not in case  # that demand comes from a real site's policy
     assert_as_recorded(case, ticking)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("case", [f"{trouble} {run}" for trouble, run in zip(TROUBLES, cycle(RUNS), strict=False)])
 def test_real_workers_lead_to_the_same_decisions(case, ticking):
     assert_as_recorded(case, ticking)

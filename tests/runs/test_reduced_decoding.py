@@ -75,7 +75,6 @@ def test_only_the_reduced_files_are_encoded_again_and_both_settings_keep_their_f
     assert "reduced_decoding" not in clip().params.model_dump()
 
 
-@pytest.mark.slow
 def test_a_run_starts_from_a_model_with_the_other_setting_and_uses_its_own():
     full = run(False)
     reduced = run(True, start_from=str(full.folder))
@@ -99,7 +98,6 @@ def test_files_bytes_and_opened_images_have_the_same_pixels():
     assert all(np.array_equal(found, same[0]) for found in same) and not np.array_equal(of_array, same[0])
 
 
-@pytest.mark.slow
 def test_an_export_has_these_pixels_in_its_program_and_on_its_own_weights(monkeypatch):
     shutil.copytree("vit", "lent")
     run(True, "lent").export("exported")

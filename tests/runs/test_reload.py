@@ -17,7 +17,7 @@ from quorate.schemas.base import Frozen
 from tests.support.crashes import assert_survives_crashes, counted_run, facts, places
 from tests.support.embedded import Fuse, Killed, run
 from tests.support.small_runs import FEDBUFF, MODES, SLOW, SYNC, small
-from tests.support.tiers import Sweep
+from tests.support.sweeps import Sweep
 from tests.support.toys import paint
 
 

@@ -19,7 +19,6 @@ from tests.support.ticking import Crash, Work, ticking
 
 __all__ = ["images", "ticking"]
 
-pytestmark = pytest.mark.slow
 
 MASKED = {"method": "logistic", "secure_aggregation": True}
 ROUNDS = {"versions": 4, "floor": 3, "deadline_s": 20, "tolerance": 0}

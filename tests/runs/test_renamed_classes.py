@@ -118,7 +118,6 @@ def test_a_renamed_class_goes_on_as_if_it_had_kept_its_name(untrained):
     assert "blue is now navy" in model_card.earlier_runs(read_journal(second.folder))[-1]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("method", ["fedclip", "fedavg", "ridge"])
 def test_the_earlier_model_is_scored_with_its_own_names_and_rows(untrained, method):
     first = run("first", method=method)
@@ -131,7 +130,6 @@ def test_the_earlier_model_is_scored_with_its_own_names_and_rows(untrained, meth
     assert second.classes == ("green", "navy") and second.details.change.mean.before == pytest.approx(right / 12)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("new", "classes"), [("amber", ("amber", "green")), ("both", ("both", "green"))])
 def test_two_classes_are_merged(first, new, classes):
     move("blue", new, prefix="blue-")
@@ -141,7 +139,6 @@ def test_two_classes_are_merged(first, new, classes):
     assert not on_classes(second.details.warnings) and second.details.change.mean.sign == 0
 
 
-@pytest.mark.slow
 def test_a_rename_is_noticed_among_other_changes_and_again_by_a_third_run(first):
     for path in Path("images").glob("*/blue/00[0-3].png"):
         path.unlink()
@@ -155,7 +152,6 @@ def test_a_rename_is_noticed_among_other_changes_and_again_by_a_third_run(first)
     assert third.classes == ("amber", "sea", "green") and third.details.change.renamed == {"navy": "sea"}
 
 
-@pytest.mark.slow
 def test_exchanged_names_exchange_their_rows(first):
     for old, new in (("blue", "spare"), ("amber", "blue"), ("spare", "amber")):
         move(old, new)
@@ -165,7 +161,6 @@ def test_exchanged_names_exchange_their_rows(first):
     assert answers(run("second", start_from="first"), "blue") == {"amber"}
 
 
-@pytest.mark.slow
 def test_a_split_class_stays_with_a_warning_until_the_experiment_leaves_it_out(first):
     move("blue", "navy", "00[0-4].png")
     move("blue", "sky")
@@ -181,14 +176,12 @@ def test_a_split_class_stays_with_a_warning_until_the_experiment_leaves_it_out(f
 
 
 @pytest.mark.parametrize("new", ["navy", "green"])
-@pytest.mark.slow
 def test_a_class_that_only_one_owner_has_renamed_gets_a_warning(first, new):
     move("blue", new, owners="images/flat", prefix="blue-")
     (warning,) = on_classes(quorate.check(planned(start_from="first")).warnings)
     assert f"images of blue are now labelled blue and {new}" in warning and "at every owner" in warning
 
 
-@pytest.mark.slow
 def test_one_corrected_image_of_a_removed_class_does_not_merge_it(first):
     move("blue", "green", "000.png", "images/flat", "corrected-")
     for folder in Path("images").glob("*/blue"):
@@ -197,7 +190,6 @@ def test_one_corrected_image_of_a_removed_class_does_not_merge_it(first):
     assert "what is left of blue is now labelled green" in warning and "model.classes" in warning
 
 
-@pytest.mark.slow
 def test_a_name_that_passes_to_other_images_is_a_new_class(first):
     move("blue", "navy")
     add("blue", (250, 250, 250))
@@ -207,7 +199,6 @@ def test_a_name_that_passes_to_other_images_is_a_new_class(first):
     assert answers(second, "blue") == {"navy"} and not on_classes(second.details.warnings)
 
 
-@pytest.mark.slow
 def test_data_whose_classes_are_all_merged_are_refused(first):
     for name in ("amber", "blue"):
         move(name, "green", prefix=name)
@@ -221,7 +212,6 @@ def compared(model, other, *options):
     return " ".join(done.output.split())
 
 
-@pytest.mark.slow
 def test_evaluate_translates_the_answers_of_the_earlier_model(second):
     move("navy", "sea")
     move("amber", "green", prefix="amber-")
@@ -232,7 +222,6 @@ def test_evaluate_translates_the_answers_of_the_earlier_model(second):
         assert "On all images, the difference may be chance: +0.0" in said
 
 
-@pytest.mark.slow
 def test_evaluate_follows_a_rename_for_images_that_have_the_old_name(first):
     move("blue", "navy")
     move("amber", "gold")
@@ -245,7 +234,6 @@ def test_evaluate_follows_a_rename_for_images_that_have_the_old_name(first):
     assert "navy counts as blue" in said and "amber counts as gold" in said and "lacks" not in said
 
 
-@pytest.mark.slow
 def test_evaluate_refuses_a_rename_that_an_experiment_would_keep_from_its_images(first):
     run("second")
     options = ("--against", "first", "--plugin", TOY, "--rename", "blue=navy")
@@ -253,7 +241,6 @@ def test_evaluate_refuses_a_rename_that_an_experiment_would_keep_from_its_images
     assert "says how its images are read" in str(refused.exception)
 
 
-@pytest.mark.slow
 def test_evaluate_compares_unrelated_models_on_what_both_know_or_as_renamed(first):
     move("blue", "navy")
     run("second")
@@ -285,7 +272,6 @@ def assert_both_right(model, other, images, **options):
     return " ".join(found.notes)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("change", [merge, shift, exchange])
 def test_evaluate_follows_a_change_from_the_common_ancestor_and_for_images_of_either_time(prepared, first, change):
     sibling = prepared.after(images, first_run, sibling_run)
@@ -300,7 +286,6 @@ def test_evaluate_follows_a_change_from_the_common_ancestor_and_for_images_of_ei
             assert_both_right(changed, earlier, "old")
 
 
-@pytest.mark.slow
 def test_evaluate_takes_names_from_between_two_runs_and_both_names_of_a_class(first, second):
     shutil.copytree("images", "between")
     move("navy", "sea")
@@ -310,7 +295,6 @@ def test_evaluate_takes_names_from_between_two_runs_and_both_names_of_a_class(fi
     assert "in the images, sea counts as blue" in assert_both_right(first, third, "images")
 
 
-@pytest.mark.slow
 def test_evaluate_merges_the_answers_of_an_unrelated_model_as_asked(first):
     shutil.copytree("images", "old")
     merge()
@@ -322,13 +306,11 @@ def test_evaluate_merges_the_answers_of_an_unrelated_model_as_asked(first):
     assert "both models have amber, blue, so --rename changes only the images' labels, and no answers" in found.notes
 
 
-@pytest.mark.slow
 def test_evaluate_follows_an_asked_rename_of_a_class_that_a_run_has_renamed(first, second):
     paint(Path("old"), domains=("flat", "noisy"))
     assert_both_right(first, second, "old", rename={"blue": "sea"})
 
 
-@pytest.mark.slow
 def test_evaluate_merges_no_answers_for_renames_that_shift_the_labels(first):
     for folder in Path().glob("images/*/green"):
         shutil.move(folder, f"green-{folder.parent.name}")
@@ -340,7 +322,6 @@ def test_evaluate_merges_no_answers_for_renames_that_shift_the_labels(first):
     assert found.accuracy == 1 and not found.lacking
 
 
-@pytest.mark.slow
 def test_evaluate_keeps_a_new_class_apart_from_the_one_that_had_its_name(first):
     move("blue", "navy")
     add("blue", (250, 0, 250))
@@ -348,7 +329,6 @@ def test_evaluate_keeps_a_new_class_apart_from_the_one_that_had_its_name(first):
     assert found.other.lacking == ("blue",) and found.gain.accuracy.value == 0
 
 
-@pytest.mark.slow
 def test_evaluate_gives_no_gain_if_the_models_share_no_class(first):
     for old, new in (("amber", "gold"), ("blue", "navy"), ("green", "lime")):
         move(old, new)
@@ -359,7 +339,6 @@ def test_evaluate_gives_no_gain_if_the_models_share_no_class(first):
     assert "No image has a class that both models know" in compared("second", "first")
 
 
-@pytest.mark.slow
 def test_listed_classes_decide_the_order_and_whether_the_old_name_stays(first):
     move("blue", "navy")
     model = {"backbone": TOY, "classes": ["amber", "green", "navy"]}
@@ -371,7 +350,6 @@ def test_listed_classes_decide_the_order_and_whether_the_old_name_stays(first):
     assert "model.classes still lists blue" in warning
 
 
-@pytest.mark.slow
 def test_a_class_is_renamed_in_a_table_with_groups(untrained):
     file = table(Path("images"), group=lambda number: f"patient-{number // 2}")
     data = {"name": "csv", "params": {"file": str(file)}, "partition": "by_domain"}
@@ -380,7 +358,6 @@ def test_a_class_is_renamed_in_a_table_with_groups(untrained):
     assert run("second", data=data, start_from="first").classes == ("amber", "navy", "green")
 
 
-@pytest.mark.slow
 def test_a_new_name_may_have_the_same_text_as_the_old_one(untrained):
     move("blue", "dark_blue")
     run("first")
@@ -388,7 +365,6 @@ def test_a_new_name_may_have_the_same_text_as_the_old_one(untrained):
     assert run("second", start_from="first").classes == ("amber", "dark blue", "green")
 
 
-@pytest.mark.slow
 def test_one_of_several_labels_is_renamed_with_its_threshold(untrained):
     write_table("data/north", FINDINGS, seed=0)
     file, (*others, old) = Path("data/north/labels.csv"), FINDINGS
@@ -412,7 +388,6 @@ def test_one_of_several_labels_is_renamed_with_its_threshold(untrained):
     assert more.change.added == ("comet",) and more.ranking.earlier.mean.sign == 0
 
 
-@pytest.mark.slow
 def test_a_record_without_labels_shows_a_renamed_folder_but_not_renamed_files(first):
     forget_labels("runs/first/split.json")
     move("blue", "navy")
@@ -421,7 +396,6 @@ def test_a_record_without_labels_shows_a_renamed_folder_but_not_renamed_files(fi
     assert any(text.startswith(UNKNOWN) for text in run("third", start_from="first").details.warnings)
 
 
-@pytest.mark.slow
 def test_a_model_without_its_record_gets_a_warning(first):
     shutil.copy(first.adapter_file, "copy.safetensors")
     for folder in ("runs", "cache"):
@@ -431,7 +405,6 @@ def test_a_model_without_its_record_gets_a_warning(first):
     assert any(text.startswith(UNKNOWN) for text in second.details.warnings) and second.details.change.mean.sign == 0
 
 
-@pytest.mark.slow
 def test_a_new_class_has_its_own_figure_and_does_not_make_the_model_better(first):
     add("white", (250, 250, 250), count=50)
     second = run("second", start_from="first")
@@ -441,7 +414,6 @@ def test_a_new_class_has_its_own_figure_and_does_not_make_the_model_better(first
     assert "on the classes that both know: no clear" in said and "New in this model: white (recall 100.0 %)" in said
 
 
-@pytest.mark.slow
 def test_a_run_with_a_renamed_class_resumes_to_the_same_result(first, tmp_path, sweep):
     move("blue", "navy")
     Path("next.yaml").write_text(json.dumps(planned(start_from="first")))
@@ -462,7 +434,6 @@ def rename_at_sites():
     move("blue", "navy", owners="*/images/*")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_labels", [True, False])
 def test_sites_tell_the_new_name(prepared, has_labels):
     def between():
@@ -476,13 +447,11 @@ def test_sites_tell_the_new_name(prepared, has_labels):
     assert sent[-1]["split_changes"]["relabelled"] == {"blue": ["navy"]}
 
 
-@pytest.mark.slow
 def test_a_site_that_keeps_the_old_name_keeps_the_class(prepared):
     report = at_sites(prepared, lambda: move("blue", "navy", owners="north/images/*"))
     assert not report.change.renamed and "at every owner" in on_classes(report.warnings)[0]
 
 
-@pytest.mark.slow
 def test_a_policy_withholds_the_names_and_a_comparison_without_the_new_class(prepared):
     report = at_sites(prepared, rename_at_sites, shared={"policy": {"per_class": False}})
     assert any(text.startswith(UNKNOWN) for text in report.warnings) and "both know" in report.change.not_asked

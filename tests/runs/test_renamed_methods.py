@@ -50,7 +50,7 @@ def resolutions(method):
             yield str(error)
 
 
-@pytest.mark.parametrize("name", [pytest.param(n, marks=() if n in MAIN else pytest.mark.slow) for n in METHODS])
+@pytest.mark.parametrize("name", METHODS)
 def test_a_copy_resolves_like_the_original(name):
     assert [re.sub(rf"\b{name[::-1]}\b", name, text) for text in resolutions(name[::-1])] == list(resolutions(name))
 
@@ -73,7 +73,6 @@ def outputs(method):
     yield str(quorate.init("images", method=method, verbose=False))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", MAIN)
 def test_a_copy_runs_and_reports_like_the_original(name):
     for original, copied in zip(outputs(name), outputs(name[::-1]), strict=True):

@@ -2,8 +2,6 @@
 
 import json
 
-import pytest
-
 import quorate
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
@@ -14,7 +12,6 @@ from tests.support.site_federation import TOY, command
 from tests.support.toys import paint
 
 
-@pytest.mark.slow
 def test_a_new_section_reaches_the_terminal_the_page_the_notebook_and_the_card(tmp_path, monkeypatch):
     short = Rows("short title", ("name", "figure"), [("<i>short", "12.5")])
     long = Rows("long title", ("name", "figure"), [("long row", "87.5")])

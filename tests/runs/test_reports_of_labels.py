@@ -19,8 +19,6 @@ from quorate.schemas.scores.intervals import Estimate
 from tests.support.findings import FINDINGS, LOGISTIC, Hospitals, write_table
 from tests.support.format_runs import printed
 
-pytestmark = pytest.mark.slow
-
 COLUMNS = {"north": FINDINGS, "south": FINDINGS[:2]}
 WEAK_AND_RARE = {"count": 200, "shares": (0.4, 0.1, 0.1), "contrast": 6}
 

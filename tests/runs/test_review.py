@@ -167,7 +167,6 @@ def test_the_largest_classes_a_stray_label_and_an_empty_class_get_no_allowance()
     assert suspects.allowances(y).tolist() == pytest.approx([0, 0, 0.2, 0, 0])
 
 
-@pytest.mark.slow
 def test_the_corrected_table_trains_in_the_way_that_the_command_advises():
     rows, done = review("images")
     save([row | {"label": row["suggestion"] or row["label"]} for row in rows], delimiter=";")

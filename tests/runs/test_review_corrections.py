@@ -88,7 +88,6 @@ def test_a_site_reads_the_corrections_of_two_rounds_and_is_not_asked_again():
         assert labels_of("site.yaml") == expected | {SECOND: "blue"}
 
 
-@pytest.mark.slow
 def test_a_folder_trains_with_one_command_and_a_later_round_finds_its_new_images():
     review("images")
     save(f"{WRONG},amber\n")

@@ -53,7 +53,6 @@ def review_north(root):
     write_csv(root / "north" / "fixed.csv", "path,label", [*rows, *((images / f"amber/00{i}.png", "") for i in (0, 1))])
 
 
-@pytest.mark.slow
 def test_random_labels_without_those_that_a_review_doubts_do_not_pass_unnoticed():
     boats_and_fish(each=6, colour=(128, 128, 128))
     Path("mine.yaml").write_text(yaml.safe_dump(experiment()))
@@ -96,7 +95,6 @@ def test_a_column_of_the_user_that_is_called_suspicion_is_no_review():
     assert counts_of(data) == ReviewCounts(tested=12, changed=0, left_out=0)
 
 
-@pytest.mark.slow
 def test_a_reviewed_run_of_an_earlier_release_is_marked():
     table = write_csv("fixed.csv", "path,label", [(boats_and_fish()[0], "")])
     quorate.run(experiment(corrections=table), verbose=False)
@@ -110,7 +108,6 @@ def test_a_reviewed_run_of_an_earlier_release_is_marked():
     assert "after a review" in repr(quorate.load("mine"))
 
 
-@pytest.mark.slow
 def test_an_adapted_model_has_the_counts_of_the_images_that_it_scores():
     files = boats_and_fish()
     quorate.run(experiment(model={"backbone": "tiny"}), verbose=False)
@@ -122,7 +119,6 @@ def test_an_adapted_model_has_the_counts_of_the_images_that_it_scores():
     assert counts in summary and counts in Path("own/README.md").read_text()
 
 
-@pytest.mark.slow
 def test_the_counts_hold_after_start_from_and_when_a_run_goes_on():
     files = boats_and_fish()
     assert quorate.run(experiment(), name="first", verbose=False).details.review is None
@@ -136,7 +132,6 @@ def test_the_counts_hold_after_start_from_and_when_a_run_goes_on():
     assert "changed the labels of 2 of 59 tested images, and left out 1 of the images" in ending
 
 
-@pytest.mark.slow
 def test_with_several_labels_an_emptied_row_is_a_change():
     truth = write_table("data", count=40)
     rows = [(f"data/0-{number}.png", "") for number, has in enumerate(truth) if has.any()][:3]

@@ -13,7 +13,7 @@ from quorate.orchestrator.storage.commits import Commits
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run
 from tests.support.small_runs import SLOW, SYNC, events, small
-from tests.support.tiers import Sweep
+from tests.support.sweeps import Sweep
 from tests.support.toys import paint
 
 

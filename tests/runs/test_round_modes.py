@@ -37,7 +37,6 @@ def versions(outcome):
     return [{owner: e.version - 1 - base for owner, base in e.facts["updates"]} for e in closings]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("keys", [{"quorum": 4}, {"quorum": 4, **PAPER}, {"max_staleness": 0}])
 def test_synchronous_rounds_give_the_same_model_beside_an_owner_that_misses_the_deadline(images, tmp_path, keys):
     slow, healthy = (beside_slow(images, tmp_path / str(s), {"versions": 3, **keys}, seconds=s) for s in (90, 1))
@@ -78,21 +77,18 @@ def test_fedasync_makes_a_version_of_each_update(images, tmp_path):
     assert {len(version) for version in made} == {1} and {SLOW: 12} in made
 
 
-@pytest.mark.slow
 def test_by_default_the_others_go_on_and_a_late_update_counts_however_late_it_is(images, tmp_path):
     outcome = beside_slow(images, tmp_path, {"versions": 12, "grace_s": 0, "min_updates": 1}, seconds=9.5)
     assert [version[SLOW] for version in versions(outcome) if SLOW in version] == [9]
     assert outcome.report.virtual_seconds < 13
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("limit", [{}, {"max_staleness": 1}])
 def test_the_last_rounds_wait_for_an_owner_that_lacks_its_updates(images, tmp_path, limit):
     outcome = beside_slow(images, tmp_path, {"versions": 10, "grace_s": 0, "min_updates": 2, **limit}, seconds=50)
     assert [SLOW in version for version in versions(outcome)] == [False] * 8 + [True] * 2
 
 
-@pytest.mark.slow
 def test_a_long_run_with_dropouts_keeps_only_a_few_versions(images, tmp_path):
     rounds = {"versions": 30, "grace_s": 0, "deadline_s": 3, "retries": 20, "min_updates": 0}
     outcome = beside_slow(images, tmp_path, rounds, seconds=1, dropout=0.2)
@@ -102,7 +98,6 @@ def test_a_long_run_with_dropouts_keeps_only_a_few_versions(images, tmp_path):
     assert min(commit.rounds["all"].bases) > 20 and min(commit.models) > 20
 
 
-@pytest.mark.slow
 def test_a_simulated_dropout_is_asked_again_after_a_few_versions(images, tmp_path):
     rounds = {"versions": 16, "quorum": 2, "floor": 1, "grace_s": 0, "min_updates": 0}
     outcome = beside_slow(images, tmp_path, rounds, seconds=1, dropout=0.1)

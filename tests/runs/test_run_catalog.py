@@ -24,7 +24,7 @@ from tests.support.catalog import archive
 from tests.support.crashes import counted_run
 from tests.support.embedded import Fuse, Killed, run, runtime
 from tests.support.small_runs import QUORUM, SLOW, small
-from tests.support.tiers import Sweep
+from tests.support.sweeps import Sweep
 from tests.support.toys import paint
 
 

@@ -108,7 +108,6 @@ def test_the_audit_checks_the_sums(sites):
     assert "a masked sum has 2 updates" in violations(updates=second.facts["updates"][:2])
 
 
-@pytest.mark.slow
 def test_a_crash_neither_loses_a_share_nor_counts_it_twice(images, tmp_path, sweep):
     experiment = masked(method=NARROW, rounds={"versions": 4, "min_updates": 2})
     assert_sites_survive_crashes(lambda root: four(root, images, seconds=dict(SLOW)), experiment, tmp_path, sweep)

@@ -30,7 +30,6 @@ from tests.support.small_runs import events
 __all__ = ["images", "sites"]
 
 ALL, OTHERS = set(FOUR), {"east", "north", "west"}
-slow = pytest.mark.slow
 
 
 def logistic(rounds=None, **changes):
@@ -55,7 +54,7 @@ def test_every_sum_of_logistic_waits_for_a_slow_site(sites):
     assert "waits for the slowest" in about_slow_sites(made.experiment, made.method)
 
 
-@pytest.mark.parametrize("in_flight", [4, pytest.param(3, marks=slow)])
+@pytest.mark.parametrize("in_flight", [4, 3])
 def test_a_simulation_waits_for_a_slow_owner_too(images, tmp_path, in_flight):
     (trace := tmp_path / "trace.json").write_text(json.dumps({"south-0": 20.0}))
     data = {"params": {"root": str(images)}, "partition": "by_domain"}
@@ -77,7 +76,6 @@ def test_the_others_get_the_current_version_until_a_dead_site_returns(sites):
     assert members(outcome) == [ALL] * 3 and events(outcome.events, "closed")[-1].at >= NIGHT_S
 
 
-@slow
 @pytest.mark.parametrize("standardise", [False, True])
 def test_a_method_with_an_opening_round_waits_like_logistic(sites, standardise):
     sites.troubles = [Trouble("south", "train", base=2)]
@@ -92,7 +90,6 @@ def test_finish_ends_the_wait_without_another_sum(sites):
     assert all(KeptResults(sites.root / site).has_final("r") for site in OTHERS)
 
 
-@slow
 @pytest.mark.parametrize("failure", [None, REFUSES])
 def test_a_run_that_loses_a_member_stops_and_can_be_resumed(sites, failure):
     sites.troubles, made = [Trouble("south", "train", base=2, failure=failure)], logistic(pause_s=100)
@@ -103,7 +100,6 @@ def test_a_run_that_loses_a_member_stops_and_can_be_resumed(sites, failure):
     assert members(sites.run(made, reopen=True)) == [ALL] * 3
 
 
-@slow
 @pytest.mark.parametrize("kind", ["describe", "encode", "train"])
 @pytest.mark.parametrize(("off_s", "expected"), [(500.0, ALL), (NIGHT_S, OTHERS)])
 def test_a_site_that_is_still_off_after_start_s_stays_out(sites, kind, off_s, expected):
@@ -114,7 +110,6 @@ def test_a_site_that_is_still_off_after_start_s_stays_out(sites, kind, off_s, ex
     assert 0 <= events(outcome.events, "closed")[0].at - min(off_s, made.start_s) <= made.rounds.deadline_s
 
 
-@slow
 @pytest.mark.parametrize("kind", ["describe", "train"])
 def test_the_start_waits_longer_if_the_others_miss_the_floor(sites, kind, monkeypatch):
     wake_seldom(monkeypatch)
@@ -123,14 +118,12 @@ def test_the_start_waits_longer_if_the_others_miss_the_floor(sites, kind, monkey
     assert members(sites.run(logistic(rounds={"floor": 4, "quorum": 4}))) == [ALL] * 3
 
 
-@slow
 def test_a_site_that_waits_for_its_owners_approval_is_not_off(sites):
     sites.is_scripted = True
     sites.troubles = [Trouble("south", "describe", seconds=900.0, failure=PENDING)]
     assert members(sites.run(logistic())) == [ALL] * 3
 
 
-@slow
 def test_the_wait_for_a_member_survives_crashes(images, tmp_path, sweep):
     def prepare(root):
         return four(root, images, troubles=[Trouble("south", "train", base=1)], is_scripted=True)
@@ -156,7 +149,6 @@ def test_a_demand_makes_an_averaging_method_wait_for_a_dead_site(sites, demands)
     assert members(outcome) == [ALL, *[ALL if demands else OTHERS] * 3]
 
 
-@slow
 def test_a_slow_site_still_gets_short_tasks(sites, monkeypatch):
     sites.is_scripted = True
     sites.seconds = dict.fromkeys(OTHERS, 5.0) | {"south": 30.0}
@@ -201,7 +193,6 @@ def test_the_site_sends_nothing_to_a_run_that_ignores_its_demand(sites, monkeypa
     assert members(sites.run(averaging())) == [OTHERS] * 4
 
 
-@slow
 def test_a_demand_ends_the_sampling_of_a_private_run_and_keeps_its_budget(sites):
     demand_masks(sites, "south")
     rounds = {"versions": 4, "in_flight": 3, "quorum": 3, "floor": 3}

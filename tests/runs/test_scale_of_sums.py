@@ -39,7 +39,6 @@ def announce(monkeypatch, train):
     monkeypatch.setattr(description, "split_of", larger)
 
 
-@pytest.mark.slow
 def test_the_unit_does_not_stay_that_of_a_huge_owner_that_never_answers(sites, monkeypatch):
     announce(monkeypatch, 100_000)
     sites.troubles = [Trouble("south", "train", 0, inf)]
@@ -49,7 +48,6 @@ def test_the_unit_does_not_stay_that_of_a_huge_owner_that_never_answers(sites, m
     assert float(outcome.tensors["all"]["x"]) == pytest.approx(GOAL * (1 - 0.5**4), abs=1e-3)
 
 
-@pytest.mark.slow
 def test_the_unit_follows_a_large_owner_that_leaves_and_returns(tmp_path):
     images = paint(paint(tmp_path / "images", domains=SMALL, per_class=3), domains=("south",), per_class=70)
     sites = four(tmp_path, images, seconds=dict.fromkeys(SMALL, 100), troubles=[Trouble("south", "train", 1, 1600)])
@@ -65,7 +63,6 @@ def test_the_unit_follows_a_large_owner_that_leaves_and_returns(tmp_path):
     assert float(outcome.tensors["all"]["x"]) == pytest.approx(goal, rel=0.1)
 
 
-@pytest.mark.slow
 def test_a_share_in_the_old_unit_does_not_enter_the_new_sum(sites, monkeypatch):
     sites.is_scripted = True
     monkeypatch.setattr(running_sum, "first_tensors", lambda *_: {running_sum.UNIT: torch.tensor(1000.0)})
@@ -76,7 +73,6 @@ def test_a_share_in_the_old_unit_does_not_enter_the_new_sum(sites, monkeypatch):
     assert "south" in events(outcome.events, "closed")[-1].facts["weights"]
 
 
-@pytest.mark.slow
 def test_coarse_rounding_gets_a_warning_after_version_0_too(sites, monkeypatch):
     sites.is_scripted = True
     monkeypatch.setattr(running_sum.RunningSum, "_new_unit", lambda *_: {})

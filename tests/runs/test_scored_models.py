@@ -27,8 +27,6 @@ from tests.support.label_check import as_at_sites
 from tests.support.site_federation import command
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.slow
-
 OWNERS, HELD_OUT = ("east", "north", "south", "west"), "guest"
 SWAPPED = {"amber": "blue", "blue": "amber"}
 """The labels of south and west, which contradict those of the others."""

@@ -50,7 +50,6 @@ def images_tested(result):
     return sum(own.images for own in result.details.classes)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "tested"),
     [
@@ -71,7 +70,6 @@ def test_chosen_images_with_wrong_labels_appear_in_no_score(changes, tested):
     assert result.details.reliability is None or result.details.reliability.accuracy in (None, 1)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "validating"),
     [(FOLDS | {"evaluate": {"personal": False}}, {2, 3}), ({"method": "fedavg", "evaluate": {"test_share": 0.2}}, {0})],
@@ -92,21 +90,18 @@ def test_an_own_model_learns_from_chosen_images_and_never_validates_on_them(chan
     assert set(sizes) == {(count, 48) for count in validating}
 
 
-@pytest.mark.slow
 def test_the_score_of_a_few_random_images_comes_with_its_count_and_interval():
     labelled("a/north", [row._replace(shows="") for row in with_wrong_labels()])
     overall = run(**FOLDS, rounds={"versions": 1}, evaluate=JOINT_ONLY).details.overall
     assert f"{100 * overall.right / 12:.1f} % on 12 test images" in " ".join(command("report", "r").split())
 
 
-@pytest.mark.slow
 def test_without_the_column_these_images_lower_the_score():
     two_owners(columns="path,label")
     result = run(**FOLDS, evaluate=JOINT_ONLY)
     assert images_tested(result) == 120 and result.accuracy < 0.85
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_folds", [True, False])
 def test_no_score_comes_from_a_model_that_has_learned_a_chosen_copy(has_folds):
     """The labels say nothing about the pictures, so only a model that has seen the copy gets an image right."""
@@ -126,7 +121,6 @@ def test_no_score_comes_from_a_model_that_has_learned_a_chosen_copy(has_folds):
     assert images_tested(later) == 2 * images_tested(result) and later.accuracy <= 0.75
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "changes",
     [
@@ -149,7 +143,6 @@ def test_owners_with_no_or_few_random_images_train_and_the_report_says_why_they_
     assert "south" not in report.cross_validated and not report.left_out
 
 
-@pytest.mark.slow
 def test_compare_sums_up_seeds_that_keep_other_numbers_of_chosen_images_out_of_training():
     rows = batches(60, patients=23)
     two_owners(rows, [row._replace(group=f"s{row.group}") for row in rows], "path,label,group,selection")
@@ -166,7 +159,6 @@ def at_sites(root, south, **changes):
     return Federation(root, {"data": data}).run(rounds=rounds, method={"name": "logistic"}, **changes)
 
 
-@pytest.mark.slow
 def test_sites_score_only_their_random_images(tmp_path):
     south = [row._replace(selection="active") for row in with_wrong_labels()]
     outcome = at_sites(tmp_path, south, use_all_labels=True)
@@ -174,7 +166,6 @@ def test_sites_score_only_their_random_images(tmp_path):
     assert tested == {"north": 12, "south": 0} and outcome.report.untested.chosen == ("south",)
 
 
-@pytest.mark.slow
 def test_the_commands_for_a_finished_model_score_only_random_images():
     two_owners()
     Path("r.yaml").write_text(json.dumps(asked(backbone="tiny", **FOLDS)))

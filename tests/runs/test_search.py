@@ -62,7 +62,7 @@ def cca(table):
         return quorate.run(scenes_experiment(table, "captions", "cca", 2) | {"name": "cca", "model": model()})
 
 
-@pytest.fixture(params=["linear", "cca", pytest.param("tower", marks=pytest.mark.slow)])
+@pytest.fixture(params=["linear", "cca", "tower"])
 def result(request):
     return request.getfixturevalue(request.param)
 
@@ -83,7 +83,6 @@ def test_cca_has_unit_vectors_that_its_text_side_has_moved(cca):
     assert cca._classifier.facts.inner_blocks and not cca._classifier.facts.has_visitors
 
 
-@pytest.mark.slow
 def test_every_use_of_a_model_chooses_the_text_with_the_best_score(result, tmp_path):
     best = [TEXTS[i] for i in (result.embed_images(FILES) @ result.embed_texts(TEXTS).T).argmax(axis=1)]
     printed = json.loads(command("predict", result.name, "archive", "--json", *(f"--text={text}" for text in TEXTS)))
@@ -99,7 +98,6 @@ def test_every_use_of_a_model_chooses_the_text_with_the_best_score(result, tmp_p
     assert quorate.evaluate(result, tmp_path).accuracy == 1
 
 
-@pytest.mark.slow
 def test_a_site_searches_with_its_own_copy_of_the_model(tmp_path, monkeypatch):
     report = Federation(tmp_path).run("joint").report
     monkeypatch.chdir(tmp_path / "north")
@@ -159,7 +157,6 @@ def test_a_search_with_an_empty_cache_shows_how_far_it_is(linear, monkeypatch, t
     assert "20 of 20" in search("linear", "archive", "a boat").stderr
 
 
-@pytest.mark.slow
 def test_a_model_of_classes_searches_with_its_backbone_and_says_so(table):
     classes = quorate.run(scenes_experiment(table, "multi_label", "logistic", 2) | {"model": model()})
     zero_shot = quorate.run(scenes_experiment(table, "captions", "zero_shot", 0) | {"model": model(inner_blocks=False)})
@@ -211,7 +208,6 @@ def test_names_and_queries_stay_text(linear, tmp_path):
         assert "\x1b" not in text + line and "&lt;img src=x&gt;" in text and not page.stat().st_mode & 0o077
 
 
-@pytest.mark.slow
 def test_the_page_is_written_although_nobody_reads_the_output(linear, tmp_path):
     reader, writer = os.pipe()
     os.close(reader)
@@ -227,7 +223,6 @@ def example_in(page, word):
     return next(code for code in re.findall(r"```python\n(.*?)```", text, re.DOTALL) if word in code)
 
 
-@pytest.mark.slow
 def test_faiss_finds_the_same_scores(linear):
     archive = linear.archive("archive")
     exec(example_in("captions.md", "np.savez"), {"result": linear, "archive": archive})
@@ -236,7 +231,6 @@ def test_faiss_finds_the_same_scores(linear):
     assert dict(zip(words[::2], map(float, words[1::2]), strict=True)) == pytest.approx(expected, abs=1e-5)
 
 
-@pytest.mark.slow
 def test_an_export_has_the_same_vectors(result, tmp_path, monkeypatch):
     images, texts = result.embed_images(FILES * 2), result.embed_texts(["a boat", "a tree"])
     first = result.export(tmp_path / "first", onnx=result.name != "tower")
@@ -266,7 +260,6 @@ def by_onnx(file, **inputs):
     return onnxruntime.InferenceSession(file, providers=["CPUExecutionProvider"]).run(["embeddings"], inputs)[0]
 
 
-@pytest.mark.slow
 def test_an_export_with_wrong_vectors_is_refused(linear, monkeypatch):
     monkeypatch.setattr(bundle, "VECTORS", bundle.VECTORS.replace("normalize=True", "normalize=False"))
     with pytest.raises(quorate.ConfigError, match=r"vectors\.py differs"):

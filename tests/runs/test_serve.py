@@ -88,7 +88,6 @@ def test_every_format_gets_the_answer_of_predict_as_a_body_and_as_a_form(client,
     assert len(expected["top"]) == 3 and expected["unfamiliar"] is None and expected["unsure"] is None
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("model", ["inner blocks", "inner blocks in bf16", "inner blocks in int8", "lora"])
 def test_answers_have_the_bits_of_predict_also_when_requests_share_a_batch(model, mini, tmp_path, monkeypatch):
     variant = model.partition(" in ")[2]
@@ -295,7 +294,6 @@ def test_a_slash_at_the_end_is_answered_and_never_redirected(client):
     assert statuses == [200, 200, 200, 405, 404]
 
 
-@pytest.mark.slow
 def test_the_command_listens_on_loopback_and_finishes_its_requests_when_it_is_stopped(run, tmp_path):
     command, image = [sys.executable, "-m", "quorate", "serve", run, "--port", "0", "--plugin", TOY], coloured("blue")
     out, err = tmp_path / "out", tmp_path / "err"

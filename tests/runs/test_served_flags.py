@@ -13,8 +13,6 @@ import quorate
 from tests.support.objectives import command
 from tests.support.serving import TOY, metrics, opened, served
 
-pytestmark = pytest.mark.slow
-
 
 def write_noise(path, draw, yellow):
     colour = np.array([140, 200, 140]) + yellow * np.array([1, 0, -1])

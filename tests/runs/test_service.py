@@ -217,7 +217,6 @@ def test_an_idle_service_keeps_one_spare_loop_for_the_next_run(spool, has_died):
     assert supervisor.spare.process.returncode is not None
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_job", [False, True])
 def test_a_spare_loop_writes_to_the_log_of_its_job_and_ends_with_the_service(spool, has_job):
     (job,) = submitted(spool, "r")
@@ -267,7 +266,6 @@ def test_a_loop_is_restarted_ever_later_and_given_up_only_for_crashes(spool, cod
     assert "no luck" in (job.ending().error if code == 1 else job.problem()) and job.is_open() == (code == OUTAGE)
 
 
-@pytest.mark.slow
 def test_only_submit_and_the_loops_load_torch():
     modules = ", ".join(f"quorate.cli.{name}" for name in ("service", "watch", "runs", "cancel", "finish"))
     subprocess.run([sys.executable, "-c", f"import sys, {modules}; assert 'torch' not in sys.modules"], check=True)
@@ -282,7 +280,6 @@ def test_a_private_run_keeps_its_unwritten_floor_and_quorum_when_it_gets_more_si
     assert (rounds["in_flight"], rounds["quorum"], rounds["floor"]) == (5, 3, 2)
 
 
-@pytest.mark.slow
 def test_check_refuses_more_sites_than_a_masked_sum_allows(spool):
     federation(sites=[f"s{number}" for number in range(1000)], secure_aggregation=True)
     assert command("check", "r.yaml").exit_code == 0

@@ -35,7 +35,6 @@ def at_sites(sites, name, versions=2, **params):
     return sites.run(name, method=fedprox(**params), evaluate={"alone": False}, rounds=rounds).report
 
 
-@pytest.mark.slow
 def test_a_usual_mu_shortens_the_step_of_fedprox():
     def head(name, mu, versions):
         result = quorate.run(SHAPES, name=name, method=fedprox(mu=mu), rounds={"versions": versions}, verbose=False)
@@ -54,7 +53,6 @@ def test_a_penalty_that_may_have_worked_keeps_its_unit_and_is_warned_of(params):
     assert plan(experiment(method=fedprox(**params, penalty_unit="weights"))).warnings == []
 
 
-@pytest.mark.slow
 def test_a_run_that_began_before_0_25_goes_on_in_its_unit(tmp_path, monkeypatch):
     sites = Federation(tmp_path)
     with monkeypatch.context() as before:
@@ -71,7 +69,6 @@ def test_a_run_at_sites_records_the_warnings_of_the_plan_and_of_the_worker(tmp_p
     assert any(text.startswith("method.params.eps has no effect") for text in report.warnings)
 
 
-@pytest.mark.slow
 def test_check_names_the_lora_target_that_matches_nothing():
     adapter = {"name": "lora", "params": {"targets": ["conv1", "q_prj"]}}
     found = quorate.check(SHAPES | {"method": {"name": "fedavg", "params": {"adapter": adapter}}})
@@ -95,7 +92,6 @@ def test_the_number_of_owners_can_leave_a_setting_without_effect(keys, warned, f
     assert words in warning and not list(owner_count_warnings(planned, fine))
 
 
-@pytest.mark.slow
 def test_a_selector_without_a_choice_is_warned_of():
     document = SHAPES | {"method": "fedavg", "selector": "oort"}
     assert any("oort has no effect" in text for text in quorate.check(document).warnings)

@@ -49,7 +49,7 @@ def results_in(folder):
     return [result for record in ledger_of(folder) for result in record.content.get("results", ())]
 
 
-@pytest.mark.parametrize("method", ["logistic", pytest.param("fedavg", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("method", ["logistic", "fedavg"])
 def test_owners_who_do_not_record_a_finding_do_not_erase_it(method):
     gradients = {"method": {"name": "fedavg", "params": {"epochs": 5}}, "rounds": {"versions": 20, "floor": 2}}
     result = quorate.run(simulation() | QUICK | (gradients if method == "fedavg" else {}), verbose=False)
@@ -68,7 +68,6 @@ def test_the_counts_and_the_auc_at_sites_cover_only_the_known_labels(tmp_path):
     assert all(label.sensitivity.value > 0.85 and label.specificity.value > 0.85 for label in report.ranking.labels)
 
 
-@pytest.mark.slow
 def test_thresholds_find_rare_labels_and_their_scores_hold_on_new_images():
     asked = simulation(dict.fromkeys("abc", FINDINGS), **WEAK_AND_RARE)
     result = quorate.run(asked, evaluate={"every": 0}, verbose=False)
@@ -82,7 +81,6 @@ def test_thresholds_find_rare_labels_and_their_scores_hold_on_new_images():
     assert result.details.ranking.own_images.mean.after == pytest.approx(result.details.scores.auc, abs=0.03)
 
 
-@pytest.mark.slow
 def test_thresholds_make_nothing_of_labels_that_the_pictures_do_not_show():
     """Chosen on the tested images, sensitivity and specificity would add up to about 1.25 here."""
     sums, misses = [], 0
@@ -94,7 +92,6 @@ def test_thresholds_make_nothing_of_labels_that_the_pictures_do_not_show():
     assert np.mean(sums) < 1.06 and not misses
 
 
-@pytest.mark.slow
 def test_the_verdict_sees_that_other_owners_lack_a_finding():
     report = quorate.run(simulation(count=200), evaluate={"personal": True, "every": 0}, verbose=False).details
     others = report.ranking.other_owners
@@ -129,7 +126,6 @@ def test_a_masked_run_without_any_label_fails_before_an_image_is_encoded(tmp_pat
     assert report.status == "failed" and "rounds.floor" in report.reason and not report.encodes
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("of_the_fastest", "waits"), [(FINDINGS, False), (TWO, True)])
 def test_no_masked_sum_has_fewer_recorders_of_a_label_than_the_floor(of_the_fastest, waits):
     """Three of four owners make a round, unless only two of them record stars."""
@@ -167,7 +163,6 @@ def test_a_small_number_of_images_without_a_label_does_not_leave_in_an_update(tm
     assert not [record for record in ledger_of(tmp_path / "north") if record.what == "update"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("columns", "stars"), [(TWO, 0.4), (FINDINGS, 0.0)], ids=["not recorded", "no case"])
 def test_start_from_keeps_a_finding_that_the_new_owners_cannot_teach(columns, stars):
     first = quorate.run(simulation() | QUICK, name="first", verbose=False)
@@ -180,14 +175,12 @@ def test_start_from_keeps_a_finding_that_the_new_owners_cannot_teach(columns, st
     assert second.details.ranking.earlier.mean.before > 0.99
 
 
-@pytest.mark.slow
 def test_start_from_adds_a_finding():
     quorate.run(simulation({"south": TWO, "west": TWO}, "early", seed=1) | QUICK, name="first", verbose=False)
     second = quorate.run(simulation() | QUICK, start_from="first", verbose=False)
     assert stars_found(second) >= 36 and second.details.scores.auc > 0.99
 
 
-@pytest.mark.slow
 def test_sites_score_a_model_at_its_thresholds(tmp_path):
     model = quorate.run(simulation(ALL_RECORD, seed=5, **WEAK_AND_RARE) | QUICK, name="first", verbose=False)
     hospitals = Hospitals(tmp_path / "sites", {"east": FINDINGS}, **WEAK_AND_RARE)
@@ -201,7 +194,6 @@ def test_sites_score_a_model_at_its_thresholds(tmp_path):
         assert there.specificity.value == pytest.approx(own.specificity.value)
 
 
-@pytest.mark.slow
 def test_a_run_with_slow_owners_ends_the_same_after_a_crash(tmp_path, sweep):
     asked = simulation(count=20) | QUICK | {"rounds": QUORUM | {"versions": 4, "in_flight": 3}, "simulate": SLOW}
     Path("slow.yaml").write_text(yaml.safe_dump(asked))

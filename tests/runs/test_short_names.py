@@ -58,7 +58,6 @@ def test_only_whole_names_of_single_owners_are_translated():
     assert shortened({"run": "a-0", "a-0": f"{others} a-0."}, {"a-0": "a"}) == {"run": "a-0", "a": f"{others} a."}
 
 
-@pytest.mark.slow
 def test_people_see_short_names_and_programs_see_ids(printed):
     commands = ["check data.yaml", "report data", "report data --verbose", "report data --version 1", "runs --owner x"]
     commands += ["evaluate data data.yaml --by owner --owner north"]
@@ -72,7 +71,6 @@ def test_people_see_short_names_and_programs_see_ids(printed):
     assert said("predict out data --owner north") == said("predict out data --owner north-0")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("owner", ["north", "line-0"])
 def test_a_short_name_and_its_id_mean_the_same(printed, owner):
     def meant(name):

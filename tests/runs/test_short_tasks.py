@@ -49,7 +49,7 @@ def shares(outcome):
     return {client: [update.share for update in own] for client, own in updates(outcome).items()}
 
 
-@pytest.mark.parametrize("masks", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("masks", [False, True])
 def test_a_slow_site_takes_a_fifth_of_the_steps_and_keeps_its_weight(images, tmp_path, masks):
     sites = four(tmp_path, images, seconds=SLOW, is_scripted=masks)
     outcome = sites.run(experiment({"versions": 14}, secure_aggregation=masks))
@@ -63,7 +63,6 @@ def test_a_slow_site_takes_a_fifth_of_the_steps_and_keeps_its_weight(images, tmp
     assert {client: {u.steps for u in own} for client, own in found.items()} == {c: {IMAGES[c]} for c in found}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "method",
     [
@@ -85,7 +84,6 @@ def test_methods_that_average_models_take_the_steps_of_their_portion(images, tmp
     assert 0 < short < whole
 
 
-@pytest.mark.slow
 def test_sites_of_similar_speed_make_the_model_of_whole_tasks(images, tmp_path):
     seconds = dict.fromkeys(FOUR, 1.0) | {"west": 2.0}
     runs = [
@@ -95,7 +93,6 @@ def test_sites_of_similar_speed_make_the_model_of_whole_tasks(images, tmp_path):
     assert runs[0].report.adapter_sha256 == runs[1].report.adapter_sha256
 
 
-@pytest.mark.slow
 def test_a_site_that_is_fast_again_gets_whole_tasks(images, tmp_path):
     federation = scripted(tmp_path, images)
 
@@ -124,7 +121,6 @@ def test_one_slow_task_earns_no_short_one(images, tmp_path):
     assert west[2].lag and west[3].share == 1
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("seconds", "share"), [(1.9, 1), (6, SHORTEST_SHARE)])
 def test_an_owner_that_is_always_slower_misses_no_later_round(images, tmp_path, seconds, share):
     federation = scripted(tmp_path, images, SLOW | {"west": seconds})
@@ -132,7 +128,6 @@ def test_an_owner_that_is_always_slower_misses_no_later_round(images, tmp_path, 
     assert {update.share for update in later} == {share} and not any(update.lag for update in later[1:])
 
 
-@pytest.mark.slow
 def test_a_killed_run_gives_the_same_portions(images, tmp_path, sweep):
     made = experiment({"versions": 3, "min_updates": 3})
     assert_sites_survive_crashes(lambda root: scripted(root, images), made, tmp_path, sweep)
@@ -200,7 +195,6 @@ def test_an_owner_returns_to_whole_tasks_only_if_it_clearly_keeps_up(whole_s, la
     assert (task_for(state, "slow").portion.share < 1) == is_short
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("slower_by", "is_late"), [(7, False), (9, True)])
 def test_no_round_takes_nearly_twice_as_long_for_a_short_task(images, tmp_path, slower_by, is_late):
     """The shortest task takes 1.4 or 1.8 times as long as the others', and both fit into the grace period."""
@@ -264,7 +258,6 @@ def test_short_tasks_with_balanced_classes_keep_drawing_new_images():
     assert seen == set(range(100))
 
 
-@pytest.mark.slow
 def test_a_site_with_a_min_count_takes_whole_tasks(images, tmp_path):
     federation = four(tmp_path, images, seconds=SLOW, settings={"west": {"policy": {"min_count": 2}}})
     found = shares(federation.run(experiment()))

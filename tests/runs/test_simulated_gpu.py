@@ -132,7 +132,6 @@ def test_a_method_runs_on_a_gpu(method: str, params: dict[str, Any]) -> None:
 
 
 @pytest.mark.gpu
-@pytest.mark.slow
 @pytest.mark.skipif(not torch.cuda.is_available(), reason="torch finds no GPU here")
 @pytest.mark.parametrize(("method", "params"), CASES)
 def test_a_real_gpu_gives_the_same_bytes_again(method: str, params: dict[str, Any]) -> None:

@@ -61,7 +61,6 @@ def test_unknown_counts_are_missing_in_json_and_not_zero():
     assert Description.model_validate_json(described.model_dump_json()) == described
 
 
-@pytest.mark.slow
 def test_no_output_of_the_coordinator_shows_a_count_of_images(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     federation, asked = default_sites(tmp_path, paint(tmp_path / "images", domains=SITES)), private()
@@ -80,7 +79,6 @@ def test_no_output_of_the_coordinator_shows_a_count_of_images(tmp_path, monkeypa
     assert [row["images"] for row in quorate.load("r").clients] == [None] * 3
 
 
-@pytest.mark.slow
 def test_default_sites_train_on_from_an_earlier_private_run(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     federation, asked = default_sites(tmp_path, paint(tmp_path / "images", domains=SITES)), private(method="fedavg")
@@ -89,7 +87,6 @@ def test_default_sites_train_on_from_an_earlier_private_run(tmp_path, monkeypatc
     assert report.status == "finished" and sorted(report.noisy_scores.sites) == sorted(SITES)
 
 
-@pytest.mark.slow
 def test_a_run_says_what_to_do_if_no_site_names_a_class(tmp_path):
     federation = default_sites(tmp_path, paint(tmp_path / "images", domains=SITES, per_class=2), classes=None)
     report = federation.run(private()).report
@@ -196,7 +193,6 @@ def test_workers_still_notice_other_data_and_another_private_folder(tmp_path, mo
                 pass
 
 
-@pytest.mark.slow
 def test_a_site_encodes_everything_before_the_rounds_without_saying_how_much(tmp_path, monkeypatch):
     monkeypatch.setattr(cache_filler, "SHARE", 0)
     monkeypatch.setattr(features, "MAX_CHUNK", 1)
@@ -226,7 +222,6 @@ def leverage(triangle, features):
     return ((rows @ vectors) ** 2 / (values.clip(min=0) + 1e-8 + abs(min(values[0], 0)))).sum(axis=1)
 
 
-@pytest.mark.slow
 def test_the_store_of_default_sites_does_not_show_who_was_trained_on_as_masked_sums_do(tmp_path, monkeypatch):
     """The labels are random. The attacker has each image with its label, the model, and every version in the store."""
     monkeypatch.chdir(tmp_path)

@@ -79,7 +79,6 @@ def test_owners_that_several_workers_could_share_are_not_added_up(tmp_path, mach
     assert report.status == "finished" and len(report.ledger) == 3
 
 
-@pytest.mark.slow
 def test_inner_blocks_count_and_are_named_as_the_cure(tmp_path, machine):
     save_with_inner_blocks(tmp_path / "vit")
     vit = Choice(name="open_clip", params={"weights": str(tmp_path / "vit")})

@@ -91,7 +91,6 @@ def test_a_healthy_run_has_two_lines_with_the_score_of_runs_and_a_command_that_w
     assert not owner.heard
 
 
-@pytest.mark.slow
 def test_a_pause_has_a_line_and_runs_never_calls_it_under_way(owner):
     shown = []
 
@@ -112,7 +111,6 @@ def test_a_pause_has_a_line_and_runs_never_calls_it_under_way(owner):
 
 
 @pytest.mark.parametrize(("ending", "state"), [("failed",) * 2, ("cancelled",) * 2, ("finished", "undelivered")])
-@pytest.mark.slow
 def test_a_site_hears_once_how_a_run_has_ended_while_it_was_off(owner, ending, state, monkeypatch):
     monkeypatch.setattr(site_news, "DELIVERY_S", 0)
 
@@ -136,7 +134,6 @@ def test_a_site_hears_once_how_a_run_has_ended_while_it_was_off(owner, ending, s
     assert owner.states == ["running", "finished"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("final", "heard"), [(1, ["finished"]), (2, [])])
 def test_a_run_that_finishes_early_has_its_line_when_the_site_has_the_last_version(owner, final, heard):
     def stop(_):
@@ -165,7 +162,6 @@ def test_an_owner_is_asked_again_after_a_restart_and_hears_of_the_end_after_refu
     assert "without this site" in owner.heard[-1].text and "predict" not in owner.heard[-1].text
 
 
-@pytest.mark.slow
 def test_earlier_runs_are_no_news_without_a_readable_record(owner):
     owner.run("jan", rounds={"versions": 1})
     for record in (None, b"", b'{"jan": 3}', b"[" * 10**5):

@@ -110,7 +110,6 @@ def test_a_site_knows_its_own_scores_also_those_that_it_withheld_and_nobody_else
     assert "flat" not in (own.folder / "journal.jsonl").read_text()  # a folder's name would reach the model card
 
 
-@pytest.mark.slow
 def test_the_copy_of_a_site_with_nine_validation_images_flags_unfamiliar_images(tmp_path, monkeypatch):
     for site, domain in DOMAINS.items():
         paint(tmp_path / site / "images", domains=(domain,), per_class=15)
@@ -121,7 +120,6 @@ def test_the_copy_of_a_site_with_nine_validation_images_flags_unfamiliar_images(
     assert black["unfamiliar"] is True and predicted("r")["images"][0]["unfamiliar"] is False
 
 
-@pytest.mark.slow
 def test_a_tiny_site_is_told_that_the_coordinators_model_has_the_flag_that_its_copy_lacks(tmp_path, monkeypatch):
     for site, domain in DOMAINS.items():
         paint(tmp_path / site / "images", domains=(domain,), per_class=5 if site == "north" else 30)
@@ -133,7 +131,6 @@ def test_a_tiny_site_is_told_that_the_coordinators_model_has_the_flag_that_its_c
     assert "coordinator" in note and "export" in note and "new logistic run" not in note
 
 
-@pytest.mark.slow
 def test_a_site_exports_with_its_own_figures_only(federation):
     federation.run(model={"backbone": {"name": "tiny"}}, method={"name": "logistic"}, evaluate={"personal": True})
     said = command("export", "r", "--to", "own", "--owner", "north")
@@ -144,7 +141,6 @@ def test_a_site_exports_with_its_own_figures_only(federation):
     assert predicted("own")["sha256"] == predicted("r", "--owner", "north")["sha256"]
 
 
-@pytest.mark.slow
 def test_only_an_owners_export_of_a_private_run_has_exact_figures_and_says_so(federation):
     privacy = {"unit": "image", "epsilon": 3}
     federation.run(model={"backbone": {"name": "tiny"}}, method={"name": "clipped_logistic"}, privacy=privacy)

@@ -49,7 +49,6 @@ def notes(outcome):
     return [event.facts["text"] for event in outcome.events if event.event == "noted"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "changes",
     [
@@ -135,7 +134,6 @@ def test_updates_that_an_invited_key_holder_cannot_take_end_the_run_before_versi
     assert "an invited key holder takes at most" in outcome.report.reason
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("most", "tested"), [(60, 30), (59, 6)])
 def test_auto_is_settled_by_the_images_of_the_sites(most, tested, tmp_path, monkeypatch):
     seen, read = [], Resources.read_setting

@@ -13,7 +13,6 @@ SLUGGISH = (0.25, 0.2, 0.12, 0.06, 0.04)
 """The change of each version. They differ only in the first, so no tolerance could tell them apart at the third."""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "seconds", "versions", "answers"),
     [

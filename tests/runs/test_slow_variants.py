@@ -30,7 +30,6 @@ from tests.support.toys import COLOURS, paint
 
 __all__ = ["listed", "ticking"]
 
-pytestmark = pytest.mark.slow
 
 TRAINING = {"lr": 0.1, "batch": 9, "epochs": 2}
 METHODS = {

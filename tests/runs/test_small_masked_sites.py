@@ -22,7 +22,6 @@ def one_batch(site):
     return [Row(f"{i}.png", label, "active" if i % 5 else "random") for i, label in enumerate(labels)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("named", [None, CLASSES], ids=["found", "named"])
 def test_the_result_says_what_is_missing_and_advises_no_merge(named, tmp_path):
     settings = enrolled(tmp_path, SITES)
@@ -41,7 +40,6 @@ def test_the_result_says_what_is_missing_and_advises_no_merge(named, tmp_path):
     assert ("basophil" in said) == bool(named)  # the model has this class, but has learned nothing of it
 
 
-@pytest.mark.slow
 def test_images_for_the_test_count_also_if_their_site_cannot_learn_their_class(tmp_path):
     settings = enrolled(tmp_path, SITES)
     for site in SITES:

@@ -27,8 +27,6 @@ from tests.support.four_sites import HALFWAY, NARROW, images, joint, sites
 
 __all__ = ["images", "sites"]
 
-slow = pytest.mark.slow
-
 
 def masked(method="logistic"):
     return joint(secure_aggregation=True, method=method, rounds={"versions": 2, "quorum": 3, "floor": 3})
@@ -43,7 +41,6 @@ def says_so(sites, outcome):
     return {outcome.report.split_numbers, *(SPLIT_NUMBERS in text for text in texts)}
 
 
-@slow
 @pytest.mark.parametrize(("method", "widths"), [("logistic", [64, 64]), (NARROW, [64, 32]), (HALFWAY, [32, 32])])
 def test_only_sums_of_wide_numbers_have_64_bits_and_none_is_split(sites, monkeypatch, method, widths):
     asked = []
@@ -76,7 +73,7 @@ def store_repeated_constants(patch):
     ("method", "store", "behaviour"),
     [
         ("logistic", store_split_sums, sums.SPLIT_SUMS),
-        pytest.param(NARROW, store_repeated_constants, sums.REPEATED_CONSTANTS, marks=slow),
+        (NARROW, store_repeated_constants, sums.REPEATED_CONSTANTS),
     ],
 )
 def test_a_run_that_needs_a_deleted_sum_ends_with_its_last_version(sites, monkeypatch, method, store, behaviour):
@@ -88,7 +85,6 @@ def test_a_run_that_needs_a_deleted_sum_ends_with_its_last_version(sites, monkey
     assert (report.status, report.version, report.reason) == ("finished", 1, Stop.CANNOT_RESUME.words(behaviour))
 
 
-@slow
 def test_a_sum_that_was_closed_but_not_committed_is_not_made_again(sites, monkeypatch):
     def die(*_):
         raise Killed
@@ -104,7 +100,6 @@ def test_a_sum_that_was_closed_but_not_committed_is_not_made_again(sites, monkey
     assert (report.status, report.version, report.reason) == ("finished", 1, Stop.CANNOT_RESUME.words(sums.SPLIT_SUMS))
 
 
-@slow
 def test_a_run_whose_split_sums_are_behind_it_goes_on(sites, monkeypatch):
     with monkeypatch.context() as patch:
         store_split_sums(patch)

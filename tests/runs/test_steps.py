@@ -23,7 +23,7 @@ from tests.support.crashes import Snapshots, facts, places
 from tests.support.embedded import Fuse, Fused, Killed, ignore, runtime
 from tests.support.run_audit import whole
 from tests.support.small_runs import EVERY_MODE, in_mode, small
-from tests.support.tiers import Sweep
+from tests.support.sweeps import Sweep
 from tests.support.toys import paint
 
 PLAN, DESCRIBE, INIT = {"put experiment.json"}, {"send describe", "upload start", "say describe done"}, {"send init"}

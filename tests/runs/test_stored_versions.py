@@ -78,7 +78,6 @@ def test_only_the_newest_version_has_the_personal_models_of_its_method(folder):
     assert "at version 0 is not stored" in predicted("r", "--owner", "flat-0", "--version", "0")
 
 
-@pytest.mark.slow
 def test_an_export_says_which_version_of_an_unfinished_run_it_is(folder):
     stopped(asked(20, model={"backbone": {"name": "tiny"}}), folder, 1)
     assert command("export", "r", "--version", "1", "--to", "made").exit_code == 0

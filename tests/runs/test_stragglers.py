@@ -88,7 +88,6 @@ def test_a_run_ends_with_the_first_small_change_and_has_the_result_of_so_many_ve
         assert getattr(settled.report, part) == getattr(planned, part)
 
 
-@pytest.mark.slow
 def test_a_settled_run_goes_on_with_a_lower_tolerance_or_another_site(images, tmp_path, healthy):
     sites, finer = scripted(tmp_path, images), SETTLING | {"tolerance": 0.005, "keep_sums": True}
     sites.run(joint(SETTLING | {"keep_sums": True}))
@@ -114,7 +113,6 @@ def test_only_logistic_with_inner_blocks_and_a_tolerance_takes_longer_steps(roun
     assert joint(rounds, method=method, model=model).rounds.server_lr == server_lr
 
 
-@pytest.mark.slow
 def test_the_report_counts_all_bytes_of_large_masked_sums(images, tmp_path):
     params = dict.fromkeys(("penalties", "whitened_penalties", "priors"), tuple(n / 10 for n in range(1, 9)))
     large = {"method": {"name": "logistic", "params": params}}
@@ -135,7 +133,7 @@ def test_sites_that_answer_within_the_grace_period_give_the_same_bytes(images, t
     assert outcome.report.adapter_sha256 == healthy.report.adapter_sha256
 
 
-@pytest.mark.parametrize("seconds", [20, pytest.param(300, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("seconds", [20, 300])
 def test_the_others_go_on_and_a_slow_site_still_counts_and_is_scored(images, tmp_path, seconds):
     sites = Federation(tmp_path, images, seconds={"south": seconds}, is_scripted=seconds > DEADLINE_S)
     outcome = sites.run(joint(evaluate={"every": 2}, use_all_labels="auto"))
@@ -146,7 +144,6 @@ def test_the_others_go_on_and_a_slow_site_still_counts_and_is_scored(images, tmp
     assert set(evaluated) - {0} == {outcome.report.version}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("method", "versions"), [("logistic", 4), ("fedclip", 4), ("fedclip", 12)])
 def test_the_others_do_not_use_up_the_versions_of_a_slow_site(images, tmp_path, method, versions):
     outcome = scripted(tmp_path, images, seconds={"south": 25}).run(
@@ -155,7 +152,6 @@ def test_the_others_do_not_use_up_the_versions_of_a_slow_site(images, tmp_path, 
     assert counted(outcome, "south") >= 3 and not events(outcome.events, "lost", "rejected")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["describe", "train"])
 def test_a_site_is_waited_for_while_it_encodes(images, tmp_path, kind):
     encoding = Trouble("south", kind, 0, 1500, ENCODING)
@@ -163,7 +159,6 @@ def test_a_site_is_waited_for_while_it_encodes(images, tmp_path, kind):
     assert counted(outcome, "south") >= 3 and scored(outcome) == set(SITES)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "failure"), [("describe", PENDING), ("train", PENDING), ("train", {"code": "client", "message": "no"})]
 )
@@ -179,7 +174,6 @@ def test_a_site_that_keeps_failing_or_never_approves_does_not_hold_the_run(
     assert report.reason == reason and report.virtual_seconds <= DEADLINE_S + (START_S if kind == "describe" else 0)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("failure", [{"code": "client", "message": "no"}, PENDING])
 def test_a_slower_site_counts_again_after_several_failures(images, tmp_path, failure):
     speeds = {"east": 8, "north": 8, "south": 12}
@@ -188,7 +182,6 @@ def test_a_slower_site_counts_again_after_several_failures(images, tmp_path, fai
     assert counted(sites.run(synchronous), "south") == 6
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "seconds", "failure"), [("describe", 300, PENDING), ("train", 41, {"code": "client", "message": "no"})]
 )
@@ -198,27 +191,23 @@ def test_a_late_approval_or_one_failure_does_not_exclude_a_slow_site(images, tmp
     assert counted(outcome, "south") >= 3
 
 
-@pytest.mark.slow
 def test_a_quorum_of_all_sites_waits_for_a_slow_one_and_loses_nothing(images, tmp_path):
     made = joint(WAITING | {"versions": 5, "quorum": 3}, method="fedclip")
     slow = scripted(tmp_path / "slow", images, seconds={"south": 90}).run(made).report
     assert slow.adapter_sha256 == scripted(tmp_path / "healthy", images).run(made).report.adapter_sha256
 
 
-@pytest.mark.slow
 def test_a_site_that_joins_the_only_round_counts_in_it(images, tmp_path):
     sites = scripted(tmp_path, images, [Trouble("south", "describe", 0, 45)], seconds={"south": 5})
     assert counted(sites.run(joint(WAITING | {"versions": 1}, method="ridge")), "south") == 1
 
 
-@pytest.mark.slow
 def test_other_variants_leave_a_slow_site_its_versions(images, tmp_path):
     sites = scripted(tmp_path, images, seconds={"east": 1, "north": 1, "south": 25})
     outcome = sites.run(joint({"versions": 12, "min_updates": 9}, method="user_centric"))  # three for each stream
     assert sum("south" in e.facts["weights"] for e in events(outcome.events, "closed")) >= 3
 
 
-@pytest.mark.slow
 def test_a_worker_that_takes_no_task_is_waited_for_only_once(images, tmp_path):
     report = scripted(tmp_path, images, [Trouble("south", "train", 1, inf)], seconds={"south": 0}).run(joint()).report
     assert (
@@ -237,7 +226,6 @@ def test_a_slow_owner_has_ten_deadlines(images, tmp_path, seconds, counts):
     assert counted(outcome, "south-0") >= 3 if counts else outcome.report.virtual_seconds < seconds
 
 
-@pytest.mark.slow
 def test_no_crash_loses_an_update_of_a_slow_site(images, tmp_path, sweep):
     assert_sites_survive_crashes(lambda root: scripted(root, images, seconds={"south": 25}), joint(), tmp_path, sweep)
 
@@ -245,7 +233,6 @@ def test_no_crash_loses_an_update_of_a_slow_site(images, tmp_path, sweep):
 # --- offline sites
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("waits", [True, False], ids=["waiting", "by deadline"])
 @pytest.mark.parametrize("method", ["logistic", "fedclip"])
 @pytest.mark.parametrize("kind", ["describe", "init", "train", "evaluate"])
@@ -269,7 +256,6 @@ def at_sites(name):
     return name != "promptfl" and traits.trains and not (traits.pools or traits.needs_public)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", list(filter(at_sites, FOR_CLASSES)))
 def test_it_does_with_every_method(images, tmp_path, name):
     made = joint(rounds_for(name) | {"versions": 6}, method={"name": name, "params": PARAMS.get(name, {})})
@@ -279,7 +265,6 @@ def test_it_does_with_every_method(images, tmp_path, name):
     assert outcome.report.virtual_seconds <= DEADLINE_S + 2
 
 
-@pytest.mark.slow
 def test_the_owners_of_a_dead_site_do_not_block_the_slots(images, tmp_path):
     three_owners = {"name": "iid", "params": {"clients": 3}}
     outcome = Federation(tmp_path, images, [Trouble("south", "train", 1, inf)], partition=three_owners).run(joint())
@@ -298,13 +283,11 @@ def test_a_site_that_returns_after_the_end_gets_the_settled_model(images, tmp_pa
     assert has_seen_end(tmp_path / "south", "r")
 
 
-@pytest.mark.slow
 def test_a_site_that_is_busy_with_another_run_is_not_offline(images, tmp_path):
     busy = Trouble("south", "evaluate", 6, 5 * DEADLINE_S)
     assert scored(scripted(tmp_path, images, [busy], seconds={"south": 0}).run(joint(BY_DEADLINE))) == set(SITES)
 
 
-@pytest.mark.slow
 def test_after_an_outage_of_all_sites_only_the_dead_one_is_given_up(images, tmp_path):
     away = {"east": 1000, "north": 1000, "south": 1030, "west": inf}
     sites = scripted(tmp_path, images, [Trouble(site, "evaluate", 6, seconds) for site, seconds in away.items()])
@@ -312,7 +295,6 @@ def test_after_an_outage_of_all_sites_only_the_dead_one_is_given_up(images, tmp_
     assert scored(outcome) == set(SITES) and outcome.report.virtual_seconds == away["south"] + DEADLINE_S
 
 
-@pytest.mark.slow
 def test_a_chosen_start_s_also_holds_for_offline_sites(images, tmp_path):
     needs_all = joint(BY_DEADLINE | {"quorum": 3}, start_s=900)
     outcome = scripted(tmp_path, images, [Trouble("south", "describe", 0, 700)]).run(needs_all)
@@ -333,7 +315,6 @@ def test_three_masked_sites_pause_for_one_and_can_be_told_to_finish(images, tmp_
     assert report.virtual_seconds == GONE_S and set(report.benefit.clients) == {"east", "north"}
 
 
-@pytest.mark.slow
 def test_they_do_not_pause_for_one_that_only_owes_its_last_scores(images, tmp_path):
     made = joint(SETTLING | {"versions": 3}, secure_aggregation=True, evaluate={"every": 1, "alone": True})
     outcome = Federation(tmp_path, images, [Trouble("south", "evaluate", 3, inf)]).run(made)
@@ -342,7 +323,6 @@ def test_they_do_not_pause_for_one_that_only_owes_its_last_scores(images, tmp_pa
     assert not events(outcome.events, "paused") and set(report.benefit.clients) == {"east", "north"}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("masks", [False, True])
 def test_a_paused_run_takes_a_lower_floor_unless_its_masks_rest_on_it(images, tmp_path, masks):
     def stop(event):

@@ -15,11 +15,9 @@ from quorate.schemas.method_profile import profile_of
 from tests.support.stragglers import FAST_S, LATEST_S, METHODS, OTHERS, SLOW_S, SOUTH, Trials, method_named
 
 WITH_ROUNDS = [name for name in names(METHODS) if (t := method_named(name).traits).trains and not t.pools]
-FAST_TIER = ("ridge",)
-EVERY_METHOD = [pytest.param(name, marks=[] if name in FAST_TIER else [pytest.mark.slow]) for name in WITH_ROUNDS]
 LIKE_FEDAVG = ("fedins", "fedlalr", "fedprox", "pfedmac", "promptfl", "tripleplay")
 """They only average their owners' models, so the engine treats them alike. They meet a slow site all the same."""
-EVERY_KIND = [case for case in EVERY_METHOD if case.values[0] not in LIKE_FEDAVG]
+EVERY_KIND = [name for name in WITH_ROUNDS if name not in LIKE_FEDAVG]
 LONGEST_ROUND_S = SLOW_S / 4
 """Enough for a task of the others and a grace period."""
 
@@ -98,7 +96,7 @@ def seconds_allowed(run, method):
     return (1 if converges_at_once else 0.75) * synchronous.seconds
 
 
-@pytest.mark.parametrize("method", EVERY_METHOD)
+@pytest.mark.parametrize("method", WITH_ROUNDS)
 def test_the_others_go_on_beside_a_slow_site_which_still_contributes(method, run):
     ran = run(method, "slow")
     assert_waits_only_at_the_end(ran)
@@ -120,13 +118,11 @@ def test_a_site_that_has_encoded_after_round_1_contributes(method, run):
     assert_takes_in_a_late_site(run, method, "encoding")
 
 
-@pytest.mark.slow
 def test_a_site_that_is_switched_on_after_round_1_contributes(run, sweep):
     for method in sweep(WITH_ROUNDS):
         assert_takes_in_a_late_site(run, method, "switched on")
 
 
-@pytest.mark.slow
 def test_the_labels_of_a_dead_site_change_nothing(run, sweep):
     """So a difference in the other tests comes from south, and not from chance."""
     for method in sweep(WITH_ROUNDS):
@@ -134,7 +130,6 @@ def test_the_labels_of_a_dead_site_change_nothing(run, sweep):
         assert not any(differs(ran, relabelled, site) for site in OTHERS), method
 
 
-@pytest.mark.slow
 def test_a_run_of_full_length_waits_only_at_its_end(tmp_path, sweep):
     run = Trials(tmp_path, is_short=False)
     for method in sweep(WITH_ROUNDS):

@@ -39,7 +39,6 @@ class OwnAdapter(FedAvg):
         self.adapter = SimpleNamespace(build=self.adapter.build, recipe=lambda asked, _: asked, learns_words=False)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("own", "bundled", "params", "warned"),
     [

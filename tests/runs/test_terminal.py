@@ -59,7 +59,6 @@ def test_check_run_and_report_lead_with_their_answer(type_: Type) -> None:
     assert everything.words.count("too few images to tell") == 1
 
 
-@pytest.mark.slow
 def test_a_gain_on_very_few_test_images_is_unclear_and_has_no_huge_margin(type_: Type) -> None:
     assert_short(type_("run toy.yaml --set use_all_labels=false"))
     everything = type_("report toy --verbose")
@@ -67,7 +66,6 @@ def test_a_gain_on_very_few_test_images_is_unclear_and_has_no_huge_margin(type_:
     assert all(float(margin) < 50 for margin in re.findall(r"± (\S+?)[).,]*(?:\s|$)", everything.text)), everything
 
 
-@pytest.mark.slow
 def test_long_names_are_whole_and_fit(type_: Type, tmp_path: Path) -> None:
     for folder in list((tmp_path / "images").iterdir()):
         folder.rename(folder.with_name(f"university-hospital-of-the-northern-district-lab-{folder.name}"))
@@ -78,14 +76,12 @@ def test_long_names_are_whole_and_fit(type_: Type, tmp_path: Path) -> None:
     assert "university-hospital-of-the-northern-district-lab-striped" in everything.lines
 
 
-@pytest.mark.slow
 def test_privacy_and_its_warnings_come_after_the_result(type_: Type) -> None:
     ran = type_("run toy.yaml --set method=clipped_logistic --set 'privacy={epsilon: 3, unit: image}'")
     assert_short(ran)
     assert "differential privacy: epsilon" in ran.words and "the scores shown are not private" in ran.words
 
 
-@pytest.mark.slow
 def test_many_problems_are_counted_and_verbose_has_them_all(type_: Type, tmp_path: Path) -> None:
     for path in (tmp_path / "images/flat").glob("*/*.png"):
         path.write_bytes(path.read_bytes()[:-30])
@@ -97,7 +93,6 @@ def test_many_problems_are_counted_and_verbose_has_them_all(type_: Type, tmp_pat
     assert everything.text.count("quorate: ") == 15 and "quorum: 3" in everything.text
 
 
-@pytest.mark.slow
 def test_a_run_that_only_the_store_has_is_reported_with_its_result(type_: Type, tmp_path: Path) -> None:
     ran = type_("run toy.yaml")
     shutil.rmtree(tmp_path / "runs/toy")
@@ -106,14 +101,12 @@ def test_a_run_that_only_the_store_has_is_reported_with_its_result(type_: Type, 
     assert reported.lines[:2] == ran.lines[:2] and "runs/toy/" not in reported.text
 
 
-@pytest.mark.slow
 def test_a_failed_run_says_so_first(type_: Type) -> None:
     failed = type_("run toy.yaml --set 'simulate={dropout: 0.999}'")
     assert failed.status == 1 and failed.fits() and failed.lines[0].startswith("Result: run toy has failed"), failed
     assert failed.lines[-1].endswith("quorate report toy --verbose")
 
 
-@pytest.mark.slow
 def test_the_demo_fits_and_its_next_step_works(tmp_path: Path) -> None:
     demo = in_terminal("demo", "--set", "rounds.versions=2", cwd=tmp_path)
     assert_short(demo)

@@ -28,8 +28,6 @@ from tests.support.site_federation import command, site_in
 from tests.support.ticking import TickingSites
 from tests.support.toys import COLOURS, paint, table
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(autouse=True)
 def _in_a_folder(tmp_path, monkeypatch):

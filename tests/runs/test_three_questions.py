@@ -73,7 +73,6 @@ def test_owners_that_know_different_classes_gain_only_on_the_images_of_the_other
     assert "2 of 3 owners" in run("images", name="sample").verdicts[1]  # the one whose model travels scores none
 
 
-@pytest.mark.slow
 def test_the_second_question_is_the_same_whatever_the_score():
     paint(Path("images"))
     for file in list(Path("images").glob("*/blue/00[0-5].png")):
@@ -83,7 +82,6 @@ def test_the_second_question_is_the_same_whatever_the_score():
     assert (plain.alone, balanced.alone) == pytest.approx([row["alone"] for row in plain.questions[:2]])
 
 
-@pytest.mark.slow
 def test_more_scanners_of_the_same_patients_narrow_no_mean():
     margins = []
     for scanners in (2, 4):
@@ -99,7 +97,6 @@ def test_more_scanners_of_the_same_patients_narrow_no_mean():
     assert margins[1] == pytest.approx(margins[0], rel=0.1)
 
 
-@pytest.mark.slow
 def test_personal_models_are_not_compared_with_a_version_0_that_lacks_them():
     paint(Path("images"))
     asked = {"method": "perada", "public": {"name": "folder", "params": {"root": str(next(Path("images").iterdir()))}}}
@@ -109,7 +106,6 @@ def test_personal_models_are_not_compared_with_a_version_0_that_lacks_them():
     assert said == "not compared with the earlier model: run old scored personal models, and version 0 lacks them"
 
 
-@pytest.mark.slow
 def test_more_frames_of_the_same_patients_narrow_no_interval():
     margins, groups = [], []
     for frames in (1, 5):

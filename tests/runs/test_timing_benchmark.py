@@ -3,7 +3,6 @@
 import re
 from pathlib import Path
 
-import pytest
 from click.testing import CliRunner
 
 from benchmarks.timing.__main__ import main
@@ -15,7 +14,6 @@ def test_the_manual_has_every_row():
     assert [row.call for row in ROWS.values() if f"| {row.label} |" not in page] == []
 
 
-@pytest.mark.slow
 def test_a_command_and_a_function_are_timed_beside_their_alternatives(tmp_path):
     done = CliRunner().invoke(main, [str(tmp_path), "run", "python-cached", "--size", "40,2,2"])
     assert done.exit_code == 0, done.output

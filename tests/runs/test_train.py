@@ -40,14 +40,12 @@ def test_datasets_give_the_usual_result_with_the_current_defaults(owners: dict[s
     assert recorded(result)["method"]["params"]["epochs"] == 2
 
 
-@pytest.mark.slow
 def test_the_settings_are_those_of_the_command_init(owners: dict[str, Any]) -> None:
     assert CliRunner().invoke(command, ["init", "images"]).exit_code == 0
     ours, theirs = recorded(quorate.train(owners, **QUICK)), recorded(quorate.run("images.yaml", **QUICK))
     assert {key for key in ours | theirs if ours.get(key) != theirs.get(key)} == {"name", "data"}
 
 
-@pytest.mark.slow
 def test_a_named_run_resumes_with_the_same_data_and_refuses_others(owners: dict[str, Any]) -> None:
     def stop(progress: quorate.Progress) -> None:
         if progress.version == 1:
@@ -67,7 +65,6 @@ def test_a_named_run_resumes_with_the_same_data_and_refuses_others(owners: dict[
         quorate.train(more, name="a", **QUICK)
 
 
-@pytest.mark.slow
 def test_the_commands_work_on_the_run_even_without_the_copy(owners: dict[str, Any]) -> None:
     quorate.train(owners, backbone="small", rounds={"versions": 2}, verbose=False)
     assert "python/" in CliRunner().invoke(command, ["cache"]).output
@@ -78,7 +75,6 @@ def test_the_commands_work_on_the_run_even_without_the_copy(owners: dict[str, An
     assert quorate.load("model").classes == tuple(COLOURS)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("key", "objective"), [("label", "multi_label"), ("caption", "captions")])
 def test_the_items_decide_the_objective(owners: dict[str, Any], key: str, objective: str) -> None:
     def items(dataset: Any) -> Any:
@@ -92,7 +88,6 @@ def test_the_items_decide_the_objective(owners: dict[str, Any], key: str, object
     assert recorded(result)["data"]["params"]["roles"]["group"] == ["group"]
 
 
-@pytest.mark.slow
 def test_a_given_split_and_a_budget_reach_the_run(owners: dict[str, Any], capsys: pytest.CaptureFixture[str]) -> None:
     named = {name: [(path, own.classes[label]) for path, label in own.samples] for name, own in owners.items()}
     splits = {name: {"train": own[1::2], "test": own[::2]} for name, own in named.items()}
@@ -103,7 +98,6 @@ def test_a_given_split_and_a_budget_reach_the_run(owners: dict[str, Any], capsys
     assert recorded(result)["privacy"]["epsilon"] == 3
 
 
-@pytest.mark.slow
 def test_advice_speaks_of_the_items_and_names_no_option(
     owners: dict[str, Any], capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -121,7 +115,6 @@ def test_advice_speaks_of_the_items_and_names_no_option(
     assert " --" not in printed and "items.csv" not in printed
 
 
-@pytest.mark.slow
 def test_an_argument_that_is_not_used_is_warned_of_in_a_quiet_call(
     owners: dict[str, Any], capsys: pytest.CaptureFixture[str]
 ) -> None:

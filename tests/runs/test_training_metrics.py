@@ -39,7 +39,6 @@ def new_metrics(monkeypatch):
     monkeypatch.setattr(client_tasks, "result_of", with_late)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "protection", "expected"),
     [

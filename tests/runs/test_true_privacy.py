@@ -95,7 +95,6 @@ def weak_units(root, unit="image", *, has_masks=True, patient=None):
     return WeakUnits(owners, Promise(3, 1e-5, unit, has_masks), cache)
 
 
-@pytest.mark.slow
 def test_every_kind_of_copy_counts_and_removing_them_is_the_cure(tmp_path):
     own = paint(tmp_path, domains=("a", "b"), per_class=3)
     picture = Image.open(own / "a/green/000.png").resize((128, 128), Image.Resampling.BICUBIC)
@@ -162,7 +161,6 @@ def test_init_says_when_it_compares_only_identical_files(tmp_path, capsys, monke
     assert "only identical files" in said
 
 
-@pytest.mark.slow
 def test_a_simulation_warns_of_copies_and_answers_for_more_versions_with_its_budget(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     assert_bound(command("init", str(with_copies(tmp_path / "own")), "--backbone", "tiny", "--epsilon", "3"), 10)
@@ -226,7 +224,6 @@ def at_sites(tmp_path_factory):
     return root, outcome, logs
 
 
-@pytest.mark.slow
 def test_only_the_site_learns_of_its_copies(at_sites):
     root, outcome, logs = at_sites
     (warning,) = (line["reason"] for line in logs if "copies" in line.get("reason", ""))
@@ -235,7 +232,6 @@ def test_only_the_site_learns_of_its_copies(at_sites):
     assert not any(b"copies" in content for content in stored) and "copies" not in str(outcome.events)
 
 
-@pytest.mark.slow
 def test_approve_warns_the_owner_of_copies(tmp_path, monkeypatch):
     own = with_copies(tmp_path / "images")
     federation = Federation(tmp_path, own, settings={"north": {"policy": {"approve": True}}})
@@ -257,7 +253,6 @@ def bare_percentages(text):
     return re.findall(r".{,30}\d ?%", text)
 
 
-@pytest.mark.slow
 def test_no_output_has_a_noisy_figure_without_its_interval(at_sites, monkeypatch):
     root, outcome, _ = at_sites
     monkeypatch.chdir(root)
@@ -274,7 +269,6 @@ def test_no_output_has_a_noisy_figure_without_its_interval(at_sites, monkeypatch
     assert bare_percentages("about 61 % (45 to 70 %; about 63 % without training)")
 
 
-@pytest.mark.slow
 def test_a_figure_that_the_noise_hides_is_left_out(at_sites):
     counts = NoisyCounts(outcomes=(1, -2, 3, 1), classes=((2, 1), (-1, 2)), noise=4)
     outcome, sent = at_sites[1], {"noisy_counts": counts.model_dump()}

@@ -52,7 +52,6 @@ from tests.support.ticking import Crash, TickingBus, TickingSites, Work, assert_
 
 __all__ = ["images", "ticking"]
 
-pytestmark = pytest.mark.slow
 
 LOGISTIC = {"method": "logistic", "secure_aggregation": True}
 ROUNDS = {"versions": 4, "floor": 3, "deadline_s": 20, "tolerance": 0}

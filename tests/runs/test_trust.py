@@ -26,7 +26,6 @@ from tests.support.label_check import as_at_sites
 from tests.support.site_federation import TOY, Federation, command
 from tests.support.toys import paint
 
-pytestmark = pytest.mark.slow
 ALARM = "test images have a near copy in training"
 
 

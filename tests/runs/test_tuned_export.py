@@ -32,7 +32,6 @@ from tests.support.odd_images import picture, png
 from tests.support.toys import paint
 from tests.support.transformers_clip import save_clip
 
-pytestmark = pytest.mark.slow
 SAVE = {"clip": save_clip, "siglip": partial(save_medsiglip, side=28), "biomedclip": save_biomedclip}
 CLASSES = ("boat", "cup", "tree")
 CLOSE = {"atol": 1e-4, "rtol": 1e-4}

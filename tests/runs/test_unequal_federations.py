@@ -89,7 +89,6 @@ class Truth:
         return np.average(self.probabilities.max(axis=2).mean(axis=1), weights=[counts[c] for c in sorted(CENTRES)])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(len(KINDS)))
 def test_init_the_result_and_the_card_hold_on_fresh_images(seed, fresh, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)

@@ -11,7 +11,6 @@ from quorate.orchestrator.storage import run_folder
 from tests.support.site_federation import Federation
 from tests.support.toys import experiment, paint
 
-pytestmark = pytest.mark.slow
 BOTH = ("north", "south")
 
 

@@ -47,7 +47,6 @@ def test_a_class_of_one_patient_is_not_called_never_found():
     assert result.predict(draw("new/star", 21, 10)).count("star") > 5
 
 
-@pytest.mark.slow
 def test_tables_mark_a_class_that_cannot_be_tested_and_explain_the_mark():
     boats_and_fish()
     draw("data/south/star", 20, 10)
@@ -59,7 +58,6 @@ def test_tables_mark_a_class_that_cannot_be_tested_and_explain_the_mark():
     assert "star *" in page and "boat *" not in page and "cannot be tested):" in page
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("copies", [1, 4])
 def test_a_class_of_one_picture_cannot_be_tested(copies):
     boats_and_fish()
@@ -72,14 +70,12 @@ def test_a_class_of_one_picture_cannot_be_tested(copies):
     assert "star *" in classes and "boat *" not in classes and "cannot be tested" in classes
 
 
-@pytest.mark.slow
 def test_without_folds_a_class_of_one_patient_has_no_test_image():
     boats_and_fish()
     draw("data/south/star", 20, 10)
     warned_and_run(experiment(BY_PATIENT, use_all_labels=False), "star cannot be tested: it lacks test images")
 
 
-@pytest.mark.slow
 def test_a_label_of_one_patient_is_no_fault_of_the_model():
     files, truth = draw_findings("data", 60, shares=(0.4, 0.4, 0))
     rows = [(file.name, f"p{n}", *has.astype(int)) for n, (file, has) in enumerate(zip(files, truth, strict=True))]
@@ -92,7 +88,6 @@ def test_a_label_of_one_patient_is_no_fault_of_the_model():
     assert "| star \\* |" in card and "cannot be tested):" in card
 
 
-@pytest.mark.slow
 def test_a_class_that_is_only_in_the_test_part_is_not_called_never_found():
     rows = [(file, file.parent.name, "test" if n % 3 == 0 else "train") for n, file in enumerate(boats_and_fish())]
     rows += [(file, "star", "test") for file in draw("data/south/star", 20, 4)]
@@ -103,7 +98,6 @@ def test_a_class_that_is_only_in_the_test_part_is_not_called_never_found():
     assert "star cannot be tested: it has test images but no" in said and "never find" not in said
 
 
-@pytest.mark.slow
 def test_groups_that_are_named_after_the_earlier_run_leave_no_test():
     boats_and_fish(each=6)
     quorate.run(experiment(), name="first", verbose=False)
@@ -113,7 +107,6 @@ def test_groups_that_are_named_after_the_earlier_run_leave_no_test():
     assert report.change.not_asked == report.not_compared == "the owners that train have no test images"
 
 
-@pytest.mark.slow
 def test_one_group_per_owner_leaves_no_test():
     for patient, owner in enumerate(("north", "south")):
         for name in ("boat", "fish"):
@@ -121,7 +114,6 @@ def test_one_group_per_owner_leaves_no_test():
     warned_and_run(experiment(BY_PATIENT, use_all_labels=False), "at north, south: there are too few images or groups")
 
 
-@pytest.mark.slow
 def test_an_owner_whose_given_split_has_no_test_is_named():
     rows = [
         (file, file.parent.name, file.parts[1], "test" if n % 3 == 0 and n < 30 else "train")
@@ -138,7 +130,6 @@ def test_a_site_without_test_images_is_named_with_the_cause_if_it_gives_one(tmp_
     assert any(text.startswith("no test image, and so no score, at north: ") for text in verdicts(report))
 
 
-@pytest.mark.slow
 def test_a_run_whose_sites_keep_their_scores_says_so(tmp_path):
     privacy = {"epsilon": 8, "unit": "image"}
     report = (

@@ -25,8 +25,6 @@ from tests.support.mini_clip import save_with_inner_blocks
 from tests.support.serving import served
 from tests.support.site_federation import command
 
-pytestmark = pytest.mark.slow
-
 LABELS = ("blue", "green", "red", "stripes")
 DRAW = np.random.default_rng(0)
 TRUTH = (DRAW.random((300, 4)) < [0.4, 0.25, 0.1, 0.1]).astype(int)

@@ -18,7 +18,7 @@ from tests.support.hospitals import BACKBONE
 from tests.support.toys import paint
 from tests.support.up_process import eventually
 
-pytestmark = [needs_proc, pytest.mark.slow]
+pytestmark = needs_proc
 
 PROGRAM = """
 import os, sys, time

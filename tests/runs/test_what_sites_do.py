@@ -213,7 +213,6 @@ def test_without_a_terminal_the_progress_of_a_site_gets_a_line_now_and_then(monk
     assert [line.rpartition(", ")[2] for line in lines] == [f"{n} %)" for n in range(every_s, 100, every_s)]
 
 
-@pytest.mark.slow
 def test_every_monitor_follows_a_run_that_starts_anew(images, tmp_path, monkeypatch):
     monkeypatch.setattr(encoding, "TASKS", 1)
     made, sites, seen = as_written("fedclip", masks=False), with_slow_south(tmp_path, images), list[Event]()

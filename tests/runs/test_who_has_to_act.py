@@ -87,7 +87,6 @@ def fill_disk(monkeypatch, free=0, total=10**12):
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=free, total=total))
 
 
-@pytest.mark.slow
 def test_an_awaited_approval_is_shown_everywhere_until_the_site_works(job, tmp_path, monkeypatch):
     monkeypatch.setattr(Lease, "renewal_due", lambda _: True)
     sites = Hospitals(tmp_path, painted(tmp_path / "images"), [Failing("south", "describe", 0, 10, PENDING)])

@@ -16,7 +16,6 @@ from tests.support.objectives import command
 from tests.support.site_federation import Federation
 from tests.support.toys import experiment, paint
 
-pytestmark = pytest.mark.slow
 NOISY = {"privacy": {"epsilon": 8}}
 
 

@@ -83,14 +83,12 @@ def beside_a_slow_site(root, images, seconds, made):
     return sites, outcome
 
 
-@pytest.mark.slow
 def test_a_task_is_withdrawn_when_its_update_is_too_stale(images, tmp_path):
     sites, outcome = beside_a_slow_site(tmp_path, images, 20, joint(max_staleness=1, **BY_DEADLINE))
     stale = {e.facts["task"] for e in events(outcome.events, "lost") if e.facts["reason"] == "too stale"}
     assert stale and stale <= {task.task_id for task, reason in sites.withdrawn.items() if reason == "needless"}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("rounds", [BY_DEADLINE | {"max_staleness": 5}, {"min_updates": 2}])
 def test_a_slow_task_that_may_count_goes_on(images, tmp_path, rounds):
     _, outcome = beside_a_slow_site(tmp_path, images, 3, joint(**rounds))

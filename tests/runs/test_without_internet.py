@@ -130,7 +130,6 @@ def test_the_pinned_revision_is_the_one_that_is_here(hub_cache):
     assert _recommended.pinned().endswith(COMMIT)
 
 
-@pytest.mark.slow
 def test_the_coordinator_learns_what_a_site_lacks_and_a_copy_mends_it_without_a_restart(hub_cache, tmp_path):
     copied(NAME, "--to", "stick")
     shutil.rmtree(hub_cache)

@@ -104,7 +104,6 @@ def assert_no_zero_shot(run, *texts):
     assert values_of_zero_shot(json.loads(Path("runs", run, "report.json").read_text())) == []
 
 
-@pytest.mark.slow
 def test_the_commands_work_from_init_to_an_export_and_none_shows_zero_shot():
     texts = [said("init", "images", "--backbone", "resnet")]
     assert yaml.safe_load(Path("images.yaml").read_text())["model"]["backbone"]["name"] == "image_model"
@@ -121,7 +120,6 @@ def test_the_commands_work_from_init_to_an_export_and_none_shows_zero_shot():
     assert isinstance(refused.exception, ConfigError) and "no text tower" in str(refused.exception)
 
 
-@pytest.mark.slow
 def test_labelling_goes_on_with_a_model_of_the_first_answers():
     archive, truth = Path("archive"), {}
     archive.mkdir()
@@ -132,7 +130,6 @@ def test_labelling_goes_on_with_a_model_of_the_first_answers():
     assert len(second) == 6 and set(first).isdisjoint(second)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("save", [save_of_timm, save_of_transformers])
 def test_an_export_predicts_like_the_run_without_its_weights(save, monkeypatch):
     name, image = save.__name__, Path("images", SITES[0], "amber/000.png")
@@ -150,7 +147,6 @@ def test_an_export_predicts_like_the_run_without_its_weights(save, monkeypatch):
     assert program["classes"][torch.tensor(program["classify"](image)).argmax()] == "amber"
 
 
-@pytest.mark.slow
 def test_sites_with_noise_send_counts_without_zero_shot(tmp_path):
     weights = str(Path("resnet").absolute())
     policy = {"protection": "noise", "backbones": [weights]}
@@ -185,13 +181,11 @@ def test_what_needs_text_is_refused_before_any_weights_are_read(changes):
         plan(read(experiment(weights="absent") | changes, "r", {}))
 
 
-@pytest.mark.slow
 def test_a_method_from_outside_that_needs_text_is_refused_too():
     with pytest.raises(QuorateError, match="no text tower"):
         quorate.run(experiment("own:OwnGate"), name="gate", verbose=False)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(set(names("quorate.learning.methods")) - NEED_TEXT - {"lora"}))
 def test_every_other_method_learns(name):
     changes = {"model": "own:MeanColour", "rounds": {"versions": 6}, "evaluate": {"every": 0, "alone": False}}
@@ -206,7 +200,6 @@ def test_every_other_method_learns(name):
     assert quorate.run(experiment(method, **changes), name=name, verbose=False).accuracy > 0.7
 
 
-@pytest.mark.slow
 def test_a_plugin_without_texts_can_be_named_as_the_backbone():
     result = quorate.run(quorate.init("images", backbone="own:MeanColour"), name="plugin", verbose=False)
     assert result.accuracy > 0.9

@@ -21,7 +21,6 @@ from tests.support.objectives import command
 
 __all__ = ["images", "sites"]
 
-slow = pytest.mark.slow
 SIDE, AXES, ENTRIES, STARTS, STEPS = 257, 24, 8000, 6, 120
 
 
@@ -94,7 +93,6 @@ def means_from_zeros(gram, step, sizes):
     return mix[losses.argmin()].detach() @ axes
 
 
-@slow
 @pytest.mark.parametrize("rounds_to_float32", [False, True])
 def test_only_rounded_moments_show_the_mean_feature_of_each_owner(shapes, tmp_path, monkeypatch, rounds_to_float32):
     monkeypatch.chdir(tmp_path)
@@ -112,7 +110,6 @@ def masked(method="logistic", versions=1):
     return joint(secure_aggregation=True, method=method, rounds={"versions": versions, "quorum": 3, "floor": 3})
 
 
-@slow
 def test_a_stored_warning_of_rounded_numbers_is_shown_among_many(sites):
     report = sites.run(masked()).report
     assert report.status == "finished" and not any(COARSE_NUMBERS in warning for warning in report.warnings)
@@ -141,7 +138,6 @@ def test_the_protection_of_a_stored_run_says_whether_its_release_rounded(release
     assert (COARSE_NUMBERS in started.protection) == is_coarse
 
 
-@slow
 def test_the_model_card_says_whether_the_release_of_its_run_rounded(shapes, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     data = {"params": {"root": str(shapes)}, "partition": "by_domain"}

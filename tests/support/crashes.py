@@ -10,7 +10,7 @@ from typing import Any
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.experiment import Experiment
 from tests.support.embedded import Fuse, Killed, run
-from tests.support.tiers import Sweep
+from tests.support.sweeps import Sweep
 
 NEVER = 10**9
 Point = tuple[int, bool]

@@ -29,7 +29,7 @@ from tests.support.embedded import Fuse, Fused, Killed, ignore
 from tests.support.policies import site_data
 from tests.support.run_audit import whole
 from tests.support.scripted_worker import ScriptedWorker
-from tests.support.tiers import Sweep
+from tests.support.sweeps import Sweep
 from tests.support.toys import paint
 
 SITES = ("east", "north", "south")

@@ -11,7 +11,6 @@ from types import CodeType
 import pytest
 
 BUDGETS = {"smoke": 60, "runs": 5000, "releases": 500, "stack": 500, "faults": 50, "published": 30}
-BUDGETS |= {"papers": 300, "contracts": 300}
 """Other folders may start no run. Before you raise a number, let the new test share a run or test a smaller part."""
 ENTRY = ("quorate.orchestrator.run", "execute")
 """The function that every run goes through."""

@@ -252,7 +252,6 @@ def test_the_first_screen_of_join_follows_the_policy(coordinator: Coordinator, w
     assert not any(kind in said for kind in (Kind.FOLDS, Kind.PER_CLASS, Kind.HISTOGRAMS))
 
 
-@pytest.mark.slow
 def test_an_enrolled_site_without_a_policy_is_said_to_add_noise(coordinator: Coordinator, worker: MagicMock) -> None:
     enrolment = {"public_key": "a" * 64, "tokens": {"north": "b" * 64}}
     Path("site.yaml").write_text(f"data: {{params: {{root: images}}}}\nkey_holder: {enrolment}\n")
@@ -261,7 +260,6 @@ def test_an_enrolled_site_without_a_policy_is_said_to_add_noise(coordinator: Coo
         assert "enrolled" in said and "protection noise" in said
 
 
-@pytest.mark.slow
 def test_join_shows_the_policy_once_at_each_start_and_waits_if_it_is_weaker(
     coordinator: Coordinator, worker: MagicMock, told: MagicMock, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -75,7 +75,6 @@ def test_each_start_takes_the_policy_from_the_values_and_not_from_the_volume(sta
     assert (site.policy, site.keep_days, site.share_domains) == (Policy(approve=True), None, False)
 
 
-@pytest.mark.slow
 def test_the_images_are_read_anew_only_when_their_values_change(start, tmp_path):
     write_site_images(images := tmp_path / "images")
     start(site={"policy": {"masks": True}}, reading=reading(images))

@@ -50,7 +50,6 @@ def test_a_kernel_that_fails_does_not_leave_the_setting_on():
     assert not torch.are_deterministic_algorithms_enabled()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("has_bf16", "params", "is_fused"),
     [

@@ -70,7 +70,6 @@ def test_ordinary_files_are_not_opened_with_pillow(tmp_path: Path, monkeypatch: 
     assert str(shot_of(listed[-1].path)) == "Shot(time=datetime.datetime(2020, 1, 1, 10, 0), camera='trap')"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("data", [saved("JPEG", exif=camera_exif(), icc_profile=b"a"), png_with_text()], ids=["j", "p"])
 def test_no_damaged_file_passes_that_pillow_refuses(data: bytes, tmp_path: Path) -> None:
     path, verdicts = tmp_path / "a", set()

@@ -209,7 +209,6 @@ def test_with_privacy_the_side_of_an_image_depends_only_on_its_hash_and_the_secr
     assert all(after[path] == before[path] for path in list(scenes)[1::2])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("count", [250, 500])
 def test_handwritten_digits_are_not_chained_into_sets_as_large_as_their_classes(count, tmp_path):
     digits = load_digits()

@@ -46,7 +46,6 @@ import quorate.models._onnx_layers
 """
 
 
-@pytest.mark.slow
 def test_it_is_off_when_int8_loads_onnx_runtime():
     env = {name: value for name, value in os.environ.items() if name not in telemetry.OFF}
     done = subprocess.run([sys.executable, "-c", INT8], env=env, capture_output=True, text=True, check=False)

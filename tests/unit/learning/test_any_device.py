@@ -2,7 +2,6 @@
 
 import io
 
-import pytest
 import torch
 
 from quorate.learning.inference._any_device import forget_device
@@ -16,7 +15,6 @@ class Tied(torch.nn.Module):
         return x.half().float() + made + TABLE.to(x.device) + x.double().to(x)
 
 
-@pytest.mark.slow
 def test_the_program_computes_the_same_and_follows_its_input():
     x, archive = torch.arange(15.0).reshape(5, 3), io.BytesIO()
     program = torch.export.export(Tied(), (x[:2],), dynamic_shapes=({0: torch.export.Dim("images")},))

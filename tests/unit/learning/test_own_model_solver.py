@@ -65,7 +65,6 @@ def scores_of_plain_regression(train, new, candidate, balanced):
     return (zero_shot + x @ w.detach())[len(train) :].float()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("train", "balanced", "few"),
     [

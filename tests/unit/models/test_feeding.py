@@ -30,7 +30,7 @@ ALL_BYTES = torch.arange(256, dtype=torch.uint8).view(16, 16).expand(2, 3, 16, 1
 
 def on_a_card(test):
     no_card = pytest.mark.skipif(not torch.cuda.is_available(), reason="torch finds no GPU here")
-    return pytest.mark.gpu(pytest.mark.slow(no_card(test)))
+    return pytest.mark.gpu(no_card(test))
 
 
 class Keeping(ToyBackbone):
@@ -155,7 +155,6 @@ def test_images_of_different_shapes_are_not_stretched_to_one(tmp_path, monkeypat
         Features(ToyBackbone(ToyBackbone.Params()), tmp_path).images(files)
 
 
-@pytest.mark.slow
 def test_the_next_task_starts_no_decoding_process(paths, tmp_path, monkeypatch):
     monkeypatch.setattr(features, "MANY_FILES", 1)
     monkeypatch.setattr(features, "FEW_CORES", 0)

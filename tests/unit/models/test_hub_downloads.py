@@ -175,7 +175,6 @@ def test_a_gated_model_says_how_to_get_access(hub, monkeypatch):
     assert "hf auth login" in raised.value.public
 
 
-@pytest.mark.slow
 def test_the_config_of_a_text_tower_is_downloaded_at_most_once(hub, tmp_path):
     save_biomedclip(folder := tmp_path / "model", text_tower=NAME)
 

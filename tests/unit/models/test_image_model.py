@@ -52,7 +52,6 @@ def test_a_folder_of_timm_gives_its_features_whatever_else_is_in_the_batch():
     assert not ours.has_text and Tiny(Tiny.Params()).has_text
 
 
-@pytest.mark.slow
 @torch.no_grad()
 def test_transformers_gives_its_pooled_output_and_never_that_of_a_random_pooler():
     dino = save_of_transformers(Path("dino"))
@@ -64,7 +63,6 @@ def test_transformers_gives_its_pooled_output_and_never_that_of_a_random_pooler(
     assert backbone("vit").transform.squash
 
 
-@pytest.mark.slow
 @torch.no_grad()
 def test_a_checkpoint_of_a_torchvision_resnet_loads_without_its_classifier():
     theirs = torchvision.models.resnet18(num_classes=3).eval()
@@ -120,7 +118,6 @@ def test_pickled_code_is_not_run():
     assert not Path("ran").exists()
 
 
-@pytest.mark.slow
 def test_code_that_a_config_names_is_not_run():
     save_of_transformers(Path("model"))
     expected = backbone().encode_images(images())
@@ -133,7 +130,6 @@ def test_code_that_a_config_names_is_not_run():
     assert not Path("ran").exists()
 
 
-@pytest.mark.slow
 def test_a_model_that_hides_random_patches_is_refused():
     save_of_transformers(Path("model"), "ViTMAEModel")
     with pytest.raises(ConfigError, match="one fixed vector"):

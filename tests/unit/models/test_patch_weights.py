@@ -28,7 +28,6 @@ TOWERS = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", TOWERS)
 def test_the_features_stay_and_the_embedding_depends_on_every_patch(kind, tmp_path, monkeypatch):
     monkeypatch.setattr("quorate.compute.device.has_fast_bf16", lambda _: kind == "autocast")

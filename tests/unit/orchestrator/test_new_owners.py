@@ -59,7 +59,6 @@ def test_the_result_shows_the_held_out_accuracy_of_the_version_that_validation_c
     assert (f"These scores are of the last version. {chosen}" in said, "--best" in said) == (is_shown, is_shown)
 
 
-@pytest.mark.slow
 def test_init_mixes_only_where_that_was_measured(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     photos("data/{o}/{c}/{i}.png", c=("house", "tree"))

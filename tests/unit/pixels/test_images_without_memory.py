@@ -41,7 +41,6 @@ def exhaust(*_, **__):
 
 
 @needs_proc
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "options"),
     [

@@ -102,7 +102,6 @@ def test_names_stay_text_in_csv_and_latex():
     assert line.startswith(r"=a\_b \& \textbackslash{}input\{x\} 5\% {[}c] & 1 & 100 & 40.0") and "$-$10.0" in line
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seeds", "pool", "of_training"), [(1, 200, 0.0), (3, 200, 0.0), (3, 200, 0.03), (10, 1000, 0.0)]
 )

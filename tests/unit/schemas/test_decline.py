@@ -92,7 +92,6 @@ def test_under_noise_a_decline_has_no_figure_without_its_margin():
     assert f"{100 * (5 - 40) / 165:.0f} ± " in said and "%" not in said
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("images", [30, 300])
 def test_a_model_that_is_as_good_as_zero_shot_is_seldom_stopped(images):
     rng, trials = np.random.default_rng(0), 1000

@@ -47,7 +47,6 @@ def test_the_labels_that_it_asks_for_give_five_points(accuracy, patients, each):
     _assert_fits(trial)
 
 
-@pytest.mark.slow
 def test_they_also_outweigh_the_noise():
     deviation = 12
 

@@ -121,7 +121,6 @@ def test_a_description_has_no_count_below_min_count(count, told):
     assert sent == described(told)
 
 
-@pytest.mark.slow
 def test_a_worker_sends_no_new_field_or_metric(tmp_path, monkeypatch):
     def with_secret(model):
         return lambda **fields: with_new_field(model)(**fields, secret=1)

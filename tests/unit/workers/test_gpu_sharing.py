@@ -48,7 +48,6 @@ def test_a_wrong_number_of_a_gpu_is_refused(value, monkeypatch):
         settings.read()
 
 
-@pytest.mark.slow
 def test_an_idle_process_frees_its_batches_and_then_its_backbone_and_works_on(tmp_path, monkeypatch):
     bench, emptied, child = Bench(tmp_path, model={"backbone": {"name": "tiny"}}), SimpleQueue(), ChildDevice(CUDA)
     with child.used_by(bench.worker, "a"):

@@ -45,7 +45,7 @@ def trained(bench: Bench, model, base: int = 0) -> dict[str, torch.Tensor]:
     return bench.update(bench.do(task(bench, model, base)).results[0].update)
 
 
-@pytest.mark.parametrize(("method", "age"), [(LOGISTIC, 0), (LORA, 0), pytest.param(LORA, 2, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(("method", "age"), [(LOGISTIC, 0), (LORA, 0), (LORA, 2)])
 def test_after_a_new_start_an_update_is_that_of_a_run_that_has_just_begun(tmp_path, method, age):
     bench = at_site(tmp_path, method=method, augment=("crop",) if method is LORA else ())
     described(bench)  # this records the split
