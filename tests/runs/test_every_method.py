@@ -21,9 +21,10 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.reports.site_results import run_scores
 from quorate.schemas.base import digest
 from quorate.schemas.disclosure import disclosures
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, ModelNotChosen
 from quorate.schemas.listed_parts import KEYED, listed
 from quorate.schemas.messages import Manifest
+from quorate.schemas.method_profile import profile_of
 from quorate.workers.governance.kept_results import KeptResults
 from tests.support.export_checks import assert_export_works
 from tests.support.last_bits import Recorder, patterned
@@ -130,6 +131,12 @@ def check_the_loaded_model_has_the_score_that_the_site_has_measured(ran):
     if ran.objective == "single_label":
         right = [found in file.name for found, file in zip(model.predict(ran.tested), ran.tested, strict=True)]
         assert np.mean(right) == pytest.approx(kept["personal" if ran.level == "noise" else "joint"]), kept
+
+
+def check_a_model_that_the_run_was_not_scored_with_must_be_named(ran):
+    if ran.report.scored_with == "personal" or profile_of(ran.method).has_personal_models:
+        with pytest.raises(ModelNotChosen):
+            quorate.load("r", version=ran.report.version).predict(ran.tested[0], ["amber", "blue"])
 
 
 def check_the_reports_name_the_method_and_the_sites(ran):
