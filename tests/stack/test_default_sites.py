@@ -106,8 +106,10 @@ def disk(coordinator: Coordinator) -> Iterator[Path]:
     kept = shutil.copytree(private, coordinator.root / "kept")
     with small_disk(private, "4m"):
         shutil.copytree(kept, private, dirs_exist_ok=True)
+        coordinator.children[1].log.unlink()  # it says "ready" already
         south = coordinator.keep_running("quorate join", "south")
         try:
+            ready(south)  # while it starts it frees room, so a disk that is filled earlier does not stay full
             eventually(lambda: coordinator.states()["south"]["state"] == "online", "south works again")
             yield private
         finally:
