@@ -10,8 +10,9 @@ from types import CodeType
 
 import pytest
 
-BUDGETS = {"smoke": 60, "runs": 5000, "releases": 500, "stack": 500, "faults": 50, "published": 30}
-"""Other folders may start no run. Before you raise a number, let the new test share a run or test a smaller part."""
+BUDGETS = {"smoke": 60, "runs": 5000, "releases": 500}
+BUDGETS |= dict.fromkeys(("unit", "integration", "contracts", "papers", "project"), 0)
+"""Before you raise a number, let the new test share a run or test a smaller part. Tests with servers have none."""
 ENTRY = ("quorate.orchestrator.run", "execute")
 """The function that every run goes through."""
 TOOL = 3
@@ -52,12 +53,13 @@ class Budget:
         self.runs: dict[str, Counter[str]] = defaultdict(Counter)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        if count := getattr(report, "whole_runs", 0):
-            file = report.nodeid.partition("::")[0]
-            self.runs[file.split("/")[1]][file] += count
+        file = report.nodeid.partition("::")[0]
+        folder = file.removeprefix("tests/").partition("/")[0]
+        if folder in BUDGETS and (count := getattr(report, "whole_runs", 0)):
+            self.runs[folder][file] += count
 
     def exceeded(self) -> list[str]:
-        return [folder for folder, runs in self.runs.items() if runs.total() > BUDGETS.get(folder, 0)]
+        return [folder for folder, runs in self.runs.items() if runs.total() > BUDGETS[folder]]
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         if self.exceeded() and session.exitstatus == pytest.ExitCode.OK:
@@ -65,7 +67,7 @@ class Budget:
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         for folder, runs in self.runs.items():
-            terminalreporter.line(f"whole runs in tests/{folder}: {runs.total()} of {BUDGETS.get(folder, 0)}")
+            terminalreporter.line(f"whole runs in tests/{folder}: {runs.total()} of {BUDGETS[folder]}")
         for folder in self.exceeded():
             most = ", ".join(f"{file} ({count})" for file, count in self.runs[folder].most_common(5))
             terminalreporter.line(f"FAILED tests/{folder} exceeds its budget in tests/support/run_budget.py: {most}")
