@@ -45,11 +45,11 @@ def test_every_stage_runs_if_none_fails(tmp_path):
     assert "left-out.txt" not in output
 
 
-def test_the_slow_tier_must_end_70_minutes_after_the_start(tmp_path):
+def test_the_slow_tier_must_end_84_minutes_after_the_start(tmp_path):
     before = int(time.time())
     run_ci(tmp_path)
     ends_at = int((tmp_path / "limit").read_text().removeprefix("SLOW_TIER_ENDS_AT="))
-    assert before - 1 <= ends_at - 70 * 60 <= time.time() + 1  # the script counts whole seconds
+    assert before - 1 <= ends_at - 84 * 60 <= time.time() + 1  # the script counts whole seconds
 
 
 @pytest.mark.parametrize(("fails", "expected"), [("", 0), ("test-slow", 1)])

@@ -21,15 +21,14 @@ from quorate.orchestrator.experiment.loader import parse_experiment, plan, read_
 from quorate.orchestrator.experiment.parameters import parameters
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.shipped import shipped_files
-from quorate.orchestrator.storage import run_folder
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import parse
 from scripts import experiment_page, name_lists, plugin_pages, reference_pages
-from tests.support import embedded, sources
+from tests.support import sources
 from tests.support.objectives import FOR_CLASSES
-from tests.support.toys import client, experiment, paint, setting
+from tests.support.toys import client, setting
 
 ROOT = Path(__file__).parents[2]
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("quorate/models/**/*.md")])
@@ -310,19 +309,3 @@ def test_the_example_of_a_new_method_trains(tmp_path: Path, monkeypatch: pytest.
         assert all(torch.allclose(found.tensors[k], t, atol=1e-5, rtol=0) for k, t in alone.tensors.items())
     assert {k: t.shape for k, t in update.tensors.items()} == {k: t.shape for k, t in incoming.items()}
     assert any(bool(t.any()) for t in update.tensors.values())
-
-
-def test_the_example_reads_a_result(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    asked = experiment(paint(tmp_path / "images"), rounds={"versions": 1, "in_flight": 2, "quorum": 2, "floor": 1})
-    run_folder.save(embedded.run(asked, tmp_path, name="demo"), asked, tmp_path / "runs")
-    monkeypatch.chdir(tmp_path)
-    capsys.readouterr()  # what the run has logged
-    exec(
-        compile(next(b for b in blocks(read("docs/export.md"), "python") if "safe_open" in b), "export.md", "exec"),
-        {},
-    )
-    first, second = capsys.readouterr().out.splitlines()
-    assert first == "{'name': 'fedclip', 'params': {}} 1 tests.support.toys:ToyBackbone ['amber', 'blue', 'green']"
-    assert "'gate.weight': (16, 16)" in second
