@@ -101,8 +101,8 @@ def test_a_site_knows_its_own_scores_also_those_that_it_withheld_and_nobody_else
     assert (row["owner"], row["version"], row["alone"], row["personal"]) == ("north", 2, gain.alone, gain.personal)
     assert command("runs").stdout.splitlines()[-1].split()[:3] == ["r", "north", "2/2"]
     assert command("report", "r").stdout.splitlines()[-1].split()[:3] == ["r", "north", "2/2"]
-    with pytest.raises(ConfigError, match="version 2"):
-        command("report", "r@0")
+    assert "version 2" in str(command("report", "r@0").exception)
+    assert command("report", "r@2").stdout == command("report", "r").stdout
     own = quorate.load("r", plugins=[TOY])
     assert own.details.accuracy.final == {"north": report.accuracy.final["north"]}
     assert own.confusion.sum() == 30  # cross-validation tests all images of north

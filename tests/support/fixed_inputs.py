@@ -1,7 +1,7 @@
 """A plugin of pytest that fixes what a test draws, whatever the commit and the tests before it.
 
 That is what hypothesis and torch draw, and `secrets.token_bytes`: the noise of privacy and a site's private split.
-Ids stay random, and so does everything in other processes. Fixtures that tests share need their own torch generator.
+Hex ids and all draws of other processes stay random. Fixtures that tests share need their own torch generator.
 `--hypothesis-profile=random` gives new examples and new noise instead, as in `make test-exhaustive`.
 """
 

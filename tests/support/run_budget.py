@@ -12,7 +12,7 @@ import pytest
 
 BUDGETS = {"smoke": 60, "runs": 5000, "releases": 500}
 BUDGETS |= dict.fromkeys(("unit", "integration", "contracts", "papers", "project"), 0)
-"""Before you raise a number, let the new test share a run or test a smaller part. Tests with servers have none."""
+"""Before you raise a number, let the new test share a run or test a smaller part. Other folders are not counted."""
 ENTRY = ("quorate.orchestrator.run", "execute")
 """The function that every run goes through."""
 TOOL = 3
