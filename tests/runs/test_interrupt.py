@@ -13,10 +13,10 @@ LEFT = "quorate: interrupted; continue with: quorate run --resume long"
 
 
 def test_an_interrupted_run_says_how_to_go_on_and_ends_in_the_same_bytes(tmp_path: Path) -> None:
-    asked = [str(long(tmp_path, method=held(9, tmp_path / "signalled"))), "--set", "rounds.versions=12"]
+    asked = [str(long(tmp_path, method=held(50, tmp_path / "signalled"))), "--set", "rounds.versions=60"]
     first = started(tmp_path / "a", *asked)
     for line in first.stderr:
-        if line.startswith("version 5 "):
+        if line.startswith("version 30 "):
             break
     first.send_signal(signal.SIGINT)
     (tmp_path / "signalled").touch()
@@ -50,7 +50,7 @@ def test_interrupted_among_seeds_none_begins_after_it_and_the_same_command_goes_
     asked = [str(long(tmp_path, method=held(290, tmp_path / "signalled"))), "--seeds", "0,1"]
     first = started(tmp_path / "a", *asked)
     for line in first.stderr:
-        if line.startswith("version 5 "):
+        if line.startswith("version 30 "):
             break
     first.send_signal(signal.SIGINT)
     (tmp_path / "signalled").touch()
@@ -62,4 +62,4 @@ def test_interrupted_among_seeds_none_begins_after_it_and_the_same_command_goes_
     version = next(int(line.split()[1].rstrip(":")) for line in second.stderr if line.startswith("version "))
     second.send_signal(signal.SIGINT)
     second.communicate()
-    assert version >= 4, "it went on from where it was: the line of version 5 comes just before its commit"
+    assert version >= 29, "it went on from where it was: the line of version 30 comes just before its commit"

@@ -83,15 +83,15 @@ def test_killed_at_any_moment_a_run_ends_as_if_undisturbed(images: Path, tmp_pat
 def test_a_killed_command_is_resumed_and_its_history_passes_the_audit(tmp_path: Path) -> None:
     data = {"name": "folder", "params": {"root": str(paint(tmp_path / "images"))}, "partition": {"name": "by_domain"}}
     asked = {
-        "name": "long", "method": held(9, tmp_path / "signalled"),
+        "name": "long", "method": held(50, tmp_path / "signalled"),
         "model": {"backbone": {"name": "tests.support.toys:ToyBackbone"}},
-        "data": data, "rounds": {**SYNC, "versions": 12, "in_flight": 3, "quorum": 3, "floor": 3},
+        "data": data, "rounds": {**SYNC, "versions": 60, "in_flight": 3, "quorum": 3, "floor": 3},
         "evaluate": {"every": 0},
     }  # fmt: skip
     (tmp_path / "long.yaml").write_text(yaml.safe_dump(asked))
     first = started(tmp_path / "a", str(tmp_path / "long.yaml"))
     for line in first.stderr:
-        if line.startswith("version 5 "):
+        if line.startswith("version 12 "):
             break
     first.kill()
     (tmp_path / "signalled").touch()
