@@ -95,7 +95,8 @@ def check_unread_tables(decision: Decision, may_count: Callable[[ColumnField], b
 
     may_count: whether a column is worth the question.
     """
-    trial, files = decision.trial, decision.files
+    trial = decision.trial
+    files = decision.files
     if files.choices.names_classes or not (trial.reading.is_folder and trial.images.classes):
         return
     doubt = "the classes would come from the paths, but "
@@ -144,7 +145,8 @@ def _open_doubts(decision: Decision) -> list[Finding]:
 
 def _answers_to(doubt: Finding, decision: Decision) -> list[Answer]:
     """Return the options that would remove a doubt."""
-    trial, files = decision.trial, decision.files
+    trial = decision.trial
+    files = decision.files
     if doubt.kind == "spelling":
         return [(Option(classes=other_spellings(trial.images)), "one class")]
     if _is_about_extra_folders(doubt, trial):
