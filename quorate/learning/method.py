@@ -52,6 +52,9 @@ are a whole model on the embedding, which serves sites that took no part."""
 _FAMILIAR = "familiar."
 """How the names of those tensors begin that outline the training images. `start_from` leaves them behind."""
 
+LIMITS = "limits."
+"""How the names of those tensors of the server begin that `implausible` gets with the model."""
+
 NOISE = "privacy.noise"
 """With the sums of a method that `clips`, in a run with `privacy`: the standard deviation of the noise in them."""
 
@@ -262,6 +265,11 @@ class State:
     tensors: dict[str, Tensors]
     server: Tensors = field(default_factory=dict)
     assignment: Mapping[str, str] = field(default_factory=dict)
+
+
+def with_limits(state: State, group: str) -> Tensors:
+    """Return the model of a variant as `implausible` gets it, with the server's LIMITS."""
+    return state.tensors.get(group, {}) | {name: t for name, t in state.server.items() if name.startswith(LIMITS)}
 
 
 class Sum(Fold):

@@ -93,17 +93,17 @@ class Opening(Method):
 
     def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
         """The method's model, as one that takes the features of the run."""
-        model = self.method.restore(standardised_setting(setting), group, _of_method(tensors))
+        model = self.method.restore(standardised_setting(setting), group, of_method(tensors))
         return OnStandardised(Standardiser(setting, tensors).to(setting.texts.device), model)
 
     def personal(self, setting: Setting, group: str, incoming: Tensors, private: Tensors) -> nn.Module:
         """The same for an owner's model."""
-        model = self.method.personal(standardised_setting(setting), group, _of_method(incoming), private)
+        model = self.method.personal(standardised_setting(setting), group, of_method(incoming), private)
         return OnStandardised(Standardiser(setting, incoming).to(setting.texts.device), model)
 
     def without(self, model: Tensors, folds: Sequence[int], *, tuned: bool = True) -> Tensors:
         """The method's model without these folds. The moments have no labels in them, and stay."""
-        return self.method.without(_of_method(model), folds, tuned=tuned) | _moments(model)
+        return self.method.without(of_method(model), folds, tuned=tuned) | _moments(model)
 
     # --- the owners
 
@@ -128,12 +128,12 @@ class Opening(Method):
 
     def form(self, model: Tensors) -> Tensors:
         """That of the method, and in round 1 also the moments."""
-        return self.method.form(_of_method(model)) | {name: t for name, t in model.items() if name.startswith(SUMMED)}
+        return self.method.form(of_method(model)) | {name: t for name, t in model.items() if name.startswith(SUMMED)}
 
     def implausible(self, update: Tensors, model: Tensors) -> str:
         """Features have length 1, so no moment is larger."""
         if not self.is_opening(model):
-            return self.method.implausible(update, _of_method(model))
+            return self.method.implausible(update, of_method(model))
         return "a moment is above 1" if any(t.abs().max() > 1.001 for t in below(SUMMED, update).values()) else ""
 
     def fold(self, aggregator: Aggregator, state: State, group: str) -> Fold:
@@ -150,7 +150,7 @@ class Opening(Method):
         if self.is_opening(model):
             moments = _moments(model if _has_moments(model) else below(ONCE, folded[group]))
             return replace(state, tensors={group: before.tensors[group] | {k: t.float() for k, t in moments.items()}})
-        merged = self.method.merge(before, {name: _of_method(step) for name, step in folded.items()}, server_lr)
+        merged = self.method.merge(before, {name: of_method(step) for name, step in folded.items()}, server_lr)
         tensors = {
             name: state.tensors[name] if own is before.tensors.get(name) else own | _moments(model)
             for name, own in merged.tensors.items()
@@ -175,10 +175,10 @@ class Opening(Method):
         """Let the method refine its model on standardised public images."""
         standardiser = Standardiser(merged.setting, merged.model).to(merged.public.device)
         own = replace(
-            merged, base=merged.base - self.rounds, setting=_setting_of(merged.setting, merged.model),
-            model=_of_method(merged.model),
-            members=tuple(map(_of_method, merged.members)), public=standardiser(merged.public),
-            others={group: tuple(map(_of_method, models)) for group, models in merged.others.items()},
+            merged, base=merged.base - self.rounds, setting=setting_of(merged.setting, merged.model),
+            model=of_method(merged.model),
+            members=tuple(map(of_method, merged.members)), public=standardiser(merged.public),
+            others={group: tuple(map(of_method, models)) for group, models in merged.others.items()},
         )  # fmt: skip
         return self.method.refine(own) | _moments(merged.model)
 
@@ -208,8 +208,8 @@ class OnStandardised(nn.Module):
 def standardised_clients(clients: Sequence[Client], rounds: int) -> list[Client]:
     """The owners of one task, who share their model, as the method sees them after so many rounds."""
     first = clients[0]
-    setting = _setting_of(first.setting, first.incoming)
-    incoming = _of_method(first.incoming)
+    setting = setting_of(first.setting, first.incoming)
+    incoming = of_method(first.incoming)
     standardiser = Standardiser(first.setting, first.incoming)
 
     def standardised(client: Client) -> Client:
@@ -219,7 +219,8 @@ def standardised_clients(clients: Sequence[Client], rounds: int) -> list[Client]
     return list(map(standardised, clients))
 
 
-def _setting_of(setting: Setting, model: Tensors) -> Setting:
+def setting_of(setting: Setting, model: Tensors) -> Setting:
+    """Return the setting as the method sees it with this model."""
     return replace(standardised_setting(setting), has_aimed_gates=are_even(model[OF_EMBEDDING]))
 
 
@@ -231,9 +232,10 @@ def _moments(tensors: Tensors) -> Tensors:
     return {name: t for name, t in tensors.items() if name.startswith(MOMENTS)}
 
 
-def _of_method(tensors: Tensors) -> Tensors:
+def of_method(tensors: Tensors) -> Tensors:
+    """Return the tensors that the method sees."""
     return omit(tensors, MOMENTS, SUMMED, CENTRING)
 
 
 def _state_of_method(state: State) -> State:
-    return replace(state, tensors={group: _of_method(model) for group, model in state.tensors.items()})
+    return replace(state, tensors={group: of_method(model) for group, model in state.tensors.items()})

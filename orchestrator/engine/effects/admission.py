@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from math import inf
 
 from quorate.compute.tensors import Tensors, size
+from quorate.learning.method import with_limits
 from quorate.learning.pipeline import open_update
 from quorate.learning.privacy.share import REPLACES
 from quorate.orchestrator.engine.core import admission, facts
@@ -147,7 +148,7 @@ class Admission:
         update_bytes = min(self._update_bytes(task, result), limit)
         checked = admission.rejection(self.state, task, result) or self._read(task, result, form)
         if not (self.protected or isinstance(checked, Rejected)):
-            problem = self.plan.method.implausible(checked, model)
+            problem = self.plan.method.implausible(checked, with_limits(self.context.model, task.group))
             checked = Rejected(reason="implausible", detail=problem) if problem else checked
         if isinstance(checked, Rejected):
             return facts.UpdateRejected(task, result.client, checked, update_bytes, at)

@@ -15,7 +15,7 @@ import torch
 
 from quorate.compute.tensors import Tensors, norm, size
 from quorate.infra.runtime import Runtime
-from quorate.learning.method import ONCE, State
+from quorate.learning.method import ONCE, State, with_limits
 from quorate.learning.pipeline import Codec
 from quorate.learning.privacy import fixed_point
 from quorate.learning.privacy.share import STAMP
@@ -70,7 +70,7 @@ def _must_end(runtime: Runtime, lease: Lease) -> bool:
 
 
 def _implausible(context: Context, sums: Tensors) -> str:
-    return context.plan.method.implausible(sums, context.model.tensors[ALL])
+    return context.plan.method.implausible(sums, with_limits(context.model, ALL))
 
 
 class ProtectedRounds:
@@ -212,7 +212,10 @@ class ProtectedRounds:
         total = self._total(updates, len(counted), form)
         if self.plan.method.traits.incremental:
             return total, {}
-        return self._discounted({name: t / len(counted) for name, t in total.items()}, counted), {}
+        mean = {name: t / len(counted) for name, t in total.items()}
+        if self.budget and (problem := _implausible(self.context, mean)):
+            raise MaskRefused(f"{problem}, so one of the masked updates is not valid")
+        return self._discounted(mean, counted), {}
 
     def _total(self, updates: Iterable[Sent], bound: float, form: Tensors) -> Tensors:
         """The unmasked sum, which may be `bound` times an owner's largest value. Raises MaskRefused."""

@@ -36,16 +36,14 @@ class NoisyGradient:
             raise ValueError("a noisy step takes all training examples of the owner")
         self.x, self.y, self.loss, self.noise = x, y, loss, noise
         self.gradients = ImageGradients(module, x.new_zeros(1, x.shape[1]))
-        probed = _of_random_features(self.gradients, x.new_zeros(self.gradients.images, x.shape[1]), noise.made_up)
-        self.scales = _scales(probed, self.gradients.parameters)
-        self.gain = max(LEAST_GAIN, _length(self._scaled(probed, 1.0)))
+        self.scales, self.gain = scales_and_gain(self.gradients, x, noise.made_up)
 
     def backward(self, share: float) -> None:
         """Spend a share of the noise, and set the gradient of each parameter. Raises Refused."""
         bound = self.noise.clip * self.gain
 
         def factors(chosen: torch.Tensor) -> Factors:
-            return self._scaled(self.gradients.of(self.x[chosen], self.y[chosen], self.loss), 1 / bound)
+            return _scaled(self.gradients.of(self.x[chosen], self.y[chosen], self.loss), self.scales, 1 / bound)
 
         for name, total in self.noise.sums(factors, share, self.gradients.images).items():
             parameter = self.gradients.parameters[name]
@@ -59,8 +57,18 @@ class NoisyGradient:
         """Return that of SGD with which a clipped gradient moves the logits this far, if the owner has many units."""
         return distance / (self.noise.clip * self.gain**2) * self.noise.count / self.noise.size
 
-    def _scaled(self, factors: Factors, by: float) -> Factors:
-        return {name: (left * (by * self.scales[name]), right) for name, (left, right) in factors.items()}
+
+def scales_and_gain(
+    gradients: ImageGradients, like: torch.Tensor, made_up: MadeUp | None
+) -> tuple[dict[str, float], float]:
+    """Return those of a model. No scale is above 1. like: has the width and the device of its features, (N, D)."""
+    probed = _of_random_features(gradients, like.new_zeros(gradients.images, like.shape[1]), made_up)
+    scales = _scales(probed, gradients.parameters)
+    return scales, max(LEAST_GAIN, _length(_scaled(probed, scales, 1.0)))
+
+
+def _scaled(factors: Factors, scales: Mapping[str, float], by: float) -> Factors:
+    return {name: (left * (by * scales[name]), right) for name, (left, right) in factors.items()}
 
 
 def _of_random_features(gradients: ImageGradients, like: torch.Tensor, made_up: MadeUp | None) -> Factors:
