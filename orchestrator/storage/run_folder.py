@@ -269,7 +269,7 @@ def adapter_in(path: Path) -> Path | None:
     """
     if os.path.isfile(path / ADAPTER) or os.path.isfile(path / REPORT):
         return path / ADAPTER
-    return path if os.path.isfile(path) else None
+    return path if os.path.isfile(path) or (path.name == ADAPTER and os.path.isfile(path.parent / REPORT)) else None
 
 
 def is_of_run_folder(file: Path) -> bool:
@@ -292,12 +292,23 @@ def checked_adapter(file: Path) -> "Adapter":
     """
     from quorate.learning.inference.adapter_file import read_adapter  # noqa: PLC0415
 
+    _require_model(file)
     found = read_adapter(file)
     facts = found.facts.model_dump(mode="json") | {"sha256": found.facts.first_sha256}
     for name, value in _expected_facts(file).items():
         if facts[name] != value:
             raise ConfigError(f"{file} is not the adapter of the run beside it: its {name} differs")
     return found
+
+
+def _require_model(file: Path) -> None:
+    """Raises ConfigError if the file is missing because its run has ended before version 0."""
+    if is_file(file) or not is_of_run_folder(file):
+        return
+    report = read_report(file.parent / REPORT)
+    if report.status != "finished" and report.adapter_sha256 is None:
+        hint = Command("report", report.run) + " says why"
+        raise ConfigError(f"run {report.run} ended before it had a model", hint=hint)
 
 
 def _expected_facts(file: Path) -> dict[str, Any]:
