@@ -6,8 +6,10 @@ A doubt has a name, such as `hidden`, `status=rejected` or `NA`. The parameters 
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from statistics import median
 from typing import NamedTuple
 
+from quorate.data.findings import Finding
 from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.cells import EMPTY, FLAGS, MAYBE_MISSING, NO_LABEL, UNCERTAIN, UNLABELLED
 from quorate.data.reading.fields import Column, columns_in
@@ -60,6 +62,15 @@ MISTAKE = re.compile(r"\bmis ?(label|class|diagnos|annotat)")
 
 SIGNATURE = re.compile(r"((Prof|[A-Z][^\W\dA-Zaeiou]{0,2})\. ?)+[^\W\da-z][\w'-]+( [^\W\da-z][\w'-]+)?")
 """A name after an abbreviation or initials, such as `Dr. Smith` but not `No. Dog`. It says who has checked a row."""
+
+NUMBER = re.compile(r"[-+]?\d+([.,]\d+)?")
+INFINITY = re.compile(r"[-+]?inf(inity)?", re.IGNORECASE)
+
+RARER = 3
+"""The usual number has at least so many times the images of a stray cell."""
+
+FEWEST_OF_CLASS = 5
+"""Among numbers, any text with fewer images may be a stray cell."""
 
 LONGEST_REMARK = 6
 """In words. A longer text describes the image."""
@@ -122,6 +133,37 @@ def about_classes(counts: Mapping[str, int], *, are_several: bool) -> Iterator[D
         if is_like_no_label(name) and not (is_sign or is_finding):
             text = f"the class {name!r} of {counted(count, 'image')} may mean that there is no label"
             yield Doubt(name, text, is_needed=are_all_doubtful and count == max(counts.values()))
+
+
+def words_among_numbers(classes: Collection[str]) -> list[str]:
+    """Return the classes that are text, if several others are numbers. A grade such as `4a` or `5+` is neither."""
+    if sum(bool(NUMBER.fullmatch(name)) for name in classes) < 2:
+        return []
+    return [name for name in classes if re.search(r"[^\W\d_]{3}|^\D+$", name)]
+
+
+def about_strays(counts: Mapping[str, int], answered: Collection[str]) -> Iterator[Finding]:
+    """Warn of stray cells in a column of labels that otherwise has numbers. `quorate init` asks about them.
+
+    If one text is a proper class, the column mixes names and numbers, and the other texts are classes too.
+    """
+    numbers = {name: count for name, count in counts.items() if NUMBER.fullmatch(name)}
+    texts = {name: counts[name] for name in sorted(words_among_numbers(counts)) if not is_like_no_label(name)}
+    if 2 * sum(numbers.values()) <= sum(counts.values()) or not all(_is_stray(*own, numbers) for own in texts.items()):
+        return
+    doubts = [
+        Doubt(name, f"the class {name!r} of {counted(count, 'image')} may be a stray cell among numbers")
+        for name, count in texts.items()
+    ]
+    if unsettled := _unsettled(doubts, answered):
+        yield _unsure(unsettled).as_warning("stray cells")
+
+
+def _is_stray(text: str, count: int, numbers: Mapping[str, int]) -> bool:
+    """Whether a text is rare, and either too rare for a class, or infinite, or one of the numbers with a remark."""
+    start = NUMBER.match(text)
+    has_stray_form = bool(INFINITY.fullmatch(text) or (start and start[0] in numbers))
+    return RARER * count <= median(numbers.values()) and (count < FEWEST_OF_CLASS or has_stray_form)
 
 
 def settle_rows(tables: Mapping[str, JoinedTable], recipe: Recipe, images: Collection[str]) -> dict[str, list[str]]:

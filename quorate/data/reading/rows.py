@@ -182,6 +182,8 @@ class ImageRows:
         given = {label for row in self.used.values() if row.selection for label in row.labels}
         named = [*recipe.keep, *recipe.classes, *recipe.classes.values(), *given]
         doubts.dropped(list(doubts.about_classes(counts, are_several=recipe.target == "labels")), named, recipe.drop)
+        if recipe.label_tables:  # nobody makes a folder by a slip
+            self.findings += doubts.about_strays(counts, [*named, *recipe.drop])
         for name in filter(None, (matching_name(name, counts) for name in recipe.drop)):
             self._leave_out([row for row in self.used.values() if name in row.labels], f"class {name}")
             self._require_images(f"dropping {name} leaves out all images")

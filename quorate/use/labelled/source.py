@@ -19,7 +19,7 @@ from quorate.data.images import NO_DOMAIN, Images, Indices, ListedImage, build_i
 from quorate.data.reading import group_rules
 from quorate.data.reading.cells import UNLABELLED, whole_numbers
 from quorate.data.reading.data_params import data_of, recipe_of
-from quorate.data.reading.doubts import is_like_no_label
+from quorate.data.reading.doubts import is_like_no_label, words_among_numbers
 from quorate.data.reading.field_values import open_main_tables
 from quorate.data.reading.fields import MAIN
 from quorate.data.reading.group_ids import group_ids
@@ -204,7 +204,7 @@ def _discovered(
 ) -> Labelled:
     """The images as `quorate init` reads them, or else those of a folder with a single class of the model."""
     meant = [*filter(is_like_no_label, known), *(["none"] if objective == "multi_label" else [])]
-    choices = replace(choices, keep=(*choices.keep, *meant))
+    choices = replace(choices, keep=(*choices.keep, *meant, *words_among_numbers(known)))
     try:
         decision = _chosen(source, choices, cache)
         _check_unread_tables(decision, known)
