@@ -104,7 +104,7 @@ def check_unread_tables(decision: Decision, may_count: Callable[[ColumnField], b
     if columns := list(filter(may_count, unread_labels(trial, files))):
         doubt += f"{columns[0].table.name} may have them"
         raise DoubtfulReading(decision, doubt, [*class_answers(columns), of_paths])
-    if problem := next(broken_tables(files), None):
+    if problem := next(broken_tables(files, trial.images), None):
         raise DoubtfulReading(decision, f"{doubt}a table that may have them must be mended: {problem}", [of_paths])
 
 

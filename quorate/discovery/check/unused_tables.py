@@ -8,12 +8,15 @@ from itertools import chain
 from pathlib import Path
 
 from quorate.data.findings import Finding
+from quorate.data.images import Images
 from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.fields import MAIN
 from quorate.data.reading.file_tree import FileTree, folder_entries
 from quorate.data.reading.label_log import check_unused
 from quorate.data.reading.layouts import matching_files
+from quorate.data.reading.name_words import words
 from quorate.data.reading.old_keys import TableRule
+from quorate.data.reading.part_names import part_named
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.tables import table_files
 from quorate.discovery.propose.files import Files
@@ -58,13 +61,19 @@ def check_unused_logs(recipe: Recipe, files: Files) -> None:
             check_unused(file)
 
 
-def broken_tables(files: Files) -> Iterator[DataError]:
-    """Yield the problem of each table that cannot be read, but names several of the images or of their folders."""
+def broken_tables(files: Files, images: Images) -> Iterator[DataError]:
+    """Yield the problem of each table that cannot be read, but names several of the images or of their folders.
+
+    Any table may name classes, owners or parts of the split. Their folders only count beside a column of labels.
+    """
     for file, problem in files.tables.broken.items():
         if isinstance(problem, WrongEncoding) and _is_read_without_labels(file, files):
             continue
+        text = _beginning(file)
         folders = {name for path in files.tree.images for name in path.split("/")[:-1]}
-        cells = _first_cells(file)
+        if not _has_label_column(text):
+            folders = _without_roles(folders, images)
+        cells = {cell.strip() for cell in re.split(r'[,;|"\t\r\n]', text)} - {""}
         if sum(bool(Path(cell).name in folders or files.tables.all_images.named(cell)) for cell in cells) > 1:
             yield problem
 
@@ -75,14 +84,27 @@ def _is_read_without_labels(file: Path, files: Files) -> bool:
     return bool(titles) and not any(map(label_rank, titles))
 
 
-def _first_cells(file: Path) -> set[str]:
-    """Return the pieces of text between all that may separate cells, whatever the encoding is."""
+def _without_roles(folders: set[str], images: Images) -> set[str]:
+    """Return the names that are no class, owner or part of the split, such as those of patients and studies."""
+    taken = set(map(words, {*images.classes, *images.clients, *images.domains}))
+    return {name for name in folders if not (words(name) in taken or part_named(name))}
+
+
+def _has_label_column(text: str) -> bool:
+    """Whether a column has a title for labels, and repeats a cell. A list of the classes names each once."""
+    header, *rows = (re.split(r"[,;|\t]", line) for line in re.split(r"[\r\n]+", text.replace('"', "")))
+    places = (place for place, title in enumerate(header) if label_rank(title))
+    columns = ([row[place] for row in rows if place < len(row) and row[place]] for place in places)
+    return any(len(set(cells)) < len(cells) for cells in columns)
+
+
+def _beginning(file: Path) -> str:
+    """Return the first text of a file, whatever the encoding is."""
     try:
         with open_regular(file) as opened:
-            text = opened.read(SEARCHED_BYTES).replace(b"\0", b"").decode(errors="replace")
+            return opened.read(SEARCHED_BYTES).replace(b"\0", b"").decode(errors="replace")
     except OSError:
-        return set()
-    return {cell.strip() for cell in re.split(r'[,;|"\t\r\n]', text)} - {""}
+        return ""
 
 
 def unused_tables_nearby(recipe: Recipe) -> Iterator[Finding]:
