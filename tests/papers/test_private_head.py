@@ -12,6 +12,7 @@ from quorate.learning.method import NOISE, SOLVER, Client, Examples, State, Sum
 from quorate.learning.methods.clipped_logistic import ClippedLogistic
 from quorate.learning.objectives import log_odds
 from quorate.learning.privacy.centring import ALONG, ONE, Centre
+from quorate.learning.privacy.evidence import Evidence
 from quorate.learning.privacy.private_head import LONGEST_STEP, first_solver, has_rare_class
 from quorate.learning.privacy.units import clipped_sum
 from quorate.learning.setting import Setting
@@ -49,9 +50,9 @@ def labelled(gap=0.6):
     return Examples(functional.normalize(x, dim=2).flatten(1), y), has
 
 
-def trained(own, noise, of=SETTING, start=None, members=None, **params):
+def trained(own, noise, of=SETTING, start=None, members=None, *, seed=1, **params):
     """Return the method and each version. members: for a round, each owner's examples and how late its update is."""
-    method, draw = ClippedLogistic(ClippedLogistic.Params(**params)), generator(1)
+    method, draw = ClippedLogistic(ClippedLogistic.Params(**params)), generator(seed)
     first = method.init(of)
     states = [replace(first, tensors={"all": first.tensors["all"] | (start or {})})]
     for base in range(ROUNDS):
@@ -188,21 +189,42 @@ def test_a_class_whose_owner_comes_after_the_counting_does_not_swamp_the_others(
     assert right(method.restore(SETTING, "all", models[-1]), early).mean() > 0.5
 
 
-def known_classes():
-    """Eight classes, of which zero-shot gets most images right. The first images are for training."""
-    y = torch.arange(2000) % 8
-    texts = torch.eye(128)[:8]
-    x = 1 + 0.5 * torch.randn(2000, 128, generator=generator(0)) + 1.3 * texts[y]
-    return Setting(MADE, tuple("abcdefgh"), texts, 50.0, 128, ""), Examples(functional.normalize(x, dim=1), y)
+def known_classes(classes=8):
+    """Classes for which no model is better than zero-shot. The first 3,000 images are for training."""
+    y = torch.arange(4500) % classes
+    texts = torch.eye(128)[:classes]
+    x = 1 + 0.5 * torch.randn(4500, 128, generator=generator(0)) + 1.3 * texts[y]
+    return Setting(MADE, tuple("abcdefgh"[:classes]), texts, 50.0, 128, ""), Examples(functional.normalize(x, dim=1), y)
 
 
-@pytest.mark.parametrize("images", [8, 32, 64, 96])
-def test_a_head_with_few_units_stays_near_zero_shot(images):
+def gain(of, own, images, draws):
+    """Over zero-shot on new images, in the mean of some draws of the noise."""
+    new, gains = own.select(torch.arange(3000, 4500)), []
+    for seed in range(draws):
+        method, models = trained(own.select(torch.arange(images)), 4.65, of=of, seed=seed)
+        before, after = (right(method.restore(of, "all", model), new).mean() for model in (models[0], models[-1]))
+        gains.append(after - before)
+    return np.mean(gains)
+
+
+@pytest.mark.parametrize("images", [8, 32, 64, 128, 512, 3000])
+@pytest.mark.parametrize("classes", [2, 8])
+def test_a_head_stays_near_a_good_zero_shot_at_any_size(classes, images):
+    assert gain(*known_classes(classes), images, draws=4) > -0.02
+
+
+@pytest.mark.parametrize("images", [1024, 3000])
+def test_a_head_leaves_a_bad_zero_shot(images):
     of, own = known_classes()
-    method, models = trained(own.select(torch.arange(images)), 4.65, of=of)
-    new = own.select(torch.arange(512, 2000))
-    before, after = (right(method.restore(of, "all", model), new).mean() for model in (models[0], models[-1]))
-    assert before > 0.75 and after > before - 0.02
+    assert gain(replace(of, texts=of.texts.roll(1, dims=0)), own, images, draws=1) > 0.3
+
+
+def test_gradients_that_only_sharpen_the_texts_are_no_evidence_and_trust_never_falls():
+    texts = torch.tensor([[1.0, 0], [-1, 0]])
+    along, across = functional.pad(100 * texts, (0, 1)), functional.pad(100 * texts, (1, 0))
+    assert Evidence.of({}).added(along, 1.0, 10, texts).trust == 0
+    shown = Evidence.of({}).added(across, 1.0, 10, texts)
+    assert shown.trust == 1 == Evidence.of(shown.tensors()).added(-across, 1.0, 10, texts).trust
 
 
 def test_a_head_without_a_text_tower_has_no_zero_shot_to_stay_near():

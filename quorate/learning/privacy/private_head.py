@@ -20,6 +20,7 @@ from quorate.learning.adapters.linear import LinearHead
 from quorate.learning.method import INNER, NOISE, SOLVER, Client, State
 from quorate.learning.objectives import log_odds
 from quorate.learning.privacy.centring import ONE, Centre, units_in
+from quorate.learning.privacy.evidence import Evidence
 from quorate.learning.privacy.units import clipped_sum, unit_shares
 from quorate.learning.setting import Setting
 from quorate.schemas.messages import ALL
@@ -29,7 +30,8 @@ from quorate.schemas.privacy import UNIT_CLIP
 
 OFFSETS, CLASSES, GRADIENT, COUNT = "offsets", "classes", "gradient", "count"
 """The sums. A centring round has the first two, and a later one the others. With a rare class, all count CLASSES."""
-VELOCITY = "velocity"
+VELOCITY, TEXTS = "velocity", "texts"
+"""In the server's state: the momentum, and zero-shot's weights if the head needs evidence."""
 MOST_CENTRING, CENTRING_SHARE = 4, 0.25
 CLASSES_WEIGHT, COUNT_WEIGHT = 0.5, 0.1
 """The norm that a unit adds to these sums. The other sum of the round gets the rest."""
@@ -47,9 +49,11 @@ LONGEST_STEP, USUAL_STEPS = 20.0, 16
 So a step is at most this long, or as long as in a run with the usual number."""
 ADJUSTMENT, LABEL_ADJUSTMENT = 1.5, 0.5
 """The factors of the prior that balance classes and labels. They make up for the clipping, which changes that too."""
-FIRST_STEPS, FULL_STEPS, FULL_CENTRING = 4.0, 16.0, 48.0
+FIRST_STEPS, FULL_STEPS = 4.0, 16.0
 """In units per class and per standard deviation of the whole run's noise. Below the first, the head stays as it starts.
-Its steps then grow to their full length. From there on, the first head turns from zero-shot into the centred one."""
+Its steps then grow to their full length."""
+WITHOUT_EVIDENCE = 0.15
+"""The share of those steps that a head takes while it waits for evidence. Their noise changes few answers."""
 RARE, CLEARLY = 0.2, 2.0
 """A class is rare if it has less than this share of the commonest one's units, by so many deviations of the noise."""
 
@@ -81,7 +85,7 @@ class Solver:
     done, rounds: how many rounds have been merged, and how many there will be. logit_scale: the backbone's.
     is_new: the head starts as zero-shot. has_labels: an image may have several.
     is_balanced: the classes are, or may be once they are counted. has_rare_class: they are, and the counts show one.
-    is_cautious: with few units, the head stays near its start.
+    is_cautious: the head has a start to stay near.
     """
 
     columns: torch.Tensor
@@ -141,13 +145,20 @@ class Solver:
         sums.index_put_((self.places.long(),), numbers, accumulate=True)  # on a GPU, `index_add` has no fixed order
         return functional.normalize(sums.T.contiguous(), dim=1)
 
-    def trust(self, noise: float, least: float, enough: float) -> float:
-        """Return a number that rises from 0 to 1 between two figures such as FIRST_STEPS. noise: in one round's sum."""
+    def needs_evidence(self, noise: float) -> bool:
+        """Whether the head leaves zero-shot only as far as the `Evidence` allows.
+
+        A rare class has too few units to give any, and would never be found. Most sets of labels have a rare one.
+        """
+        return bool(noise and self.is_cautious and self.is_new and not (self.has_rare_class or self.has_labels))
+
+    def trust(self, noise: float) -> float:
+        """Return the share of a step that the number of units allows. noise: that in one round's sum."""
         if not (noise and self.is_cautious):
             return 1.0
         certain = float(self.units) - CLEARLY * noise / ONE
         clarity = certain / len(self.shares) * sqrt(max(1.0, float(self.rounds))) / noise
-        return min(max((clarity - least) / (enough - least), 0.0), 1.0)
+        return min(max((clarity - FIRST_STEPS) / (FULL_STEPS - FIRST_STEPS), 0.0), 1.0)
 
     def step_size(self, noise: float) -> float:
         """Return the factor of a summed gradient. noise: that in one round's sum."""
@@ -158,7 +169,7 @@ class Solver:
         steps = max(1.0, rounds - self.centring)
         if noise and self.is_cautious and not self.is_new:
             steps = max(steps, min(distance / LONGEST_STEP, USUAL_STEPS))
-        return self.trust(noise, FIRST_STEPS, FULL_STEPS) * distance / steps / units
+        return distance / steps / units
 
 
 def has_rare_class(model: Tensors) -> bool:
@@ -272,12 +283,35 @@ def merge(state: State, sums: Tensors, step: float, class_weight: ClassWeight) -
         more = (sums[COUNT] - 2 * noise) / COUNT_WEIGHT  # an owner that came late must not make the steps too long
         solver = replace(solver, units=solver.units.maximum(more))
         solver = _recounted(solver, sums[CLASSES], noise) if solver.has_rare_class else solver
-        server = {VELOCITY: MOMENTUM * server.get(VELOCITY, 0.0) + (1 - MOMENTUM) * _gradient(solver, sums[GRADIENT])}
-        model = _moved(model, solver, -step * solver.step_size(noise) * server[VELOCITY])
+        gradient = _gradient(solver, sums[GRADIENT])
+        model, server = _descended(model, server, solver, gradient, noise=noise, step=step)
     solver = replace(solver, done=solver.done + 1)
-    if solver.done == solver.centring and solver.is_new:
-        model = model | _first_head(model["weight"], solver, noise)
+    if solver.done == solver.centring and solver.is_new and not solver.needs_evidence(noise):
+        model = model | _centred_head(model["weight"], solver)
     return replace(state, tensors={ALL: model | solver.tensors()}, server=server)
+
+
+def _descended(
+    model: Tensors, server: Tensors, solver: Solver, gradient: torch.Tensor, *, noise: float, step: float
+) -> tuple[Tensors, Tensors]:
+    """The model and the server's state after a step."""
+    velocity = MOMENTUM * server.get(VELOCITY, 0.0) + (1 - MOMENTUM) * gradient
+    move = -step * solver.step_size(noise) * velocity
+    if not solver.needs_evidence(noise):
+        return _moved(model, solver, solver.trust(noise) * move), {VELOCITY: velocity}
+    texts = server.get(TEXTS, model["weight"])
+    before = Evidence.of(server)
+    after = before.added(gradient, noise, float(solver.units), _gradient(solver, texts))
+    model = _turned(model, solver, texts, after.trust - before.trust)
+    trust = after.trust.clamp(min=WITHOUT_EVIDENCE * solver.trust(noise))
+    return _moved(model, solver, trust * move), {VELOCITY: velocity, TEXTS: texts} | after.tensors()
+
+
+def _turned(model: Tensors, solver: Solver, texts: torch.Tensor, share: torch.Tensor) -> Tensors:
+    """Add a share of the way from plain zero-shot to the centred one."""
+    centred = _centred_head(texts, solver)
+    weight = model["weight"] + share * (centred["weight"] - texts)
+    return model | {"weight": weight, "bias": model["bias"] + share * centred["bias"]}
 
 
 def _centred(solver: Solver, sums: Tensors, noise: float, class_weight: ClassWeight) -> Solver:
@@ -319,11 +353,10 @@ def _recounted(solver: Solver, total: torch.Tensor, noise: float) -> Solver:
     return replace(solver, shares=shares.clamp(least, 1 - least))
 
 
-def _first_head(texts: torch.Tensor, solver: Solver, noise: float) -> Tensors:
-    """Zero-shot on centred features, or plain zero-shot as far as the units are few. Labels need the centred one."""
-    trust = 1.0 if solver.has_labels else solver.trust(noise, FULL_STEPS, FULL_CENTRING)
-    weight = (1 - trust + trust * ZERO_SHOT * solver.estimate.radius) * texts
-    bias = -trust * solver.length * weight @ solver.centre[: weight.shape[1]]
+def _centred_head(texts: torch.Tensor, solver: Solver) -> Tensors:
+    """Zero-shot on centred features."""
+    weight = ZERO_SHOT * solver.estimate.radius * texts
+    bias = -solver.length * weight @ solver.centre[: weight.shape[1]]
     if solver.has_labels and not solver.is_balanced:
         bias[:-1] += solver.prior / solver.logit_scale
     return {"weight": weight, "bias": bias}
