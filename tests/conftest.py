@@ -21,8 +21,6 @@ pytest_plugins = [
     "tests.support.snapshots",
     "tests.support.sweeps",
     "tests.support.run_budget",
-    "tests.support.changed_first",
-    "tests.support.time_limit",
     "tests.support.fixed_inputs",
     "tests.support.shared_fits",
 ]

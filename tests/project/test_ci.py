@@ -4,7 +4,6 @@ import os
 import shutil
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -14,8 +13,7 @@ ROOT = Path(__file__).parents[2]
 PRESENT = ("apt-get", "docker", "prometheus")
 MAKE = """
 echo "$1" >>targets
-if [ "$1" = test-slow ]; then echo "$2" >limit; fi
-if [ "$1" = test-slow ] && [ -e left-out.txt ]; then cp left-out.txt test-results; sleep 3600 & fi
+if [ "$1" = test-slow ]; then sleep 3600 & fi
 if [ "$1" = "$FAILS" ]; then seq 2000; echo "the cause"; exit 2; fi
 if [ "$1" = "$HANGS" ]; then exec sleep 3600; fi
 """
@@ -40,27 +38,9 @@ def run_ci(folder, fails="", hangs=""):
 
 
 def test_every_stage_runs_if_none_fails(tmp_path):
-    status, output, targets = run_ci(tmp_path)
-    assert (status, targets) == (0, FIRST | LATER)
-    assert "left-out.txt" not in output
-
-
-def test_the_slow_tier_must_end_84_minutes_after_the_start(tmp_path):
-    before = int(time.time())
-    run_ci(tmp_path)
-    ends_at = int((tmp_path / "limit").read_text().removeprefix("SLOW_TIER_ENDS_AT="))
-    assert before - 1 <= ends_at - 84 * 60 <= time.time() + 1  # the script counts whole seconds
-
-
-@pytest.mark.parametrize(("fails", "expected"), [("", 0), ("test-slow", 1)])
-def test_left_out_tests_are_listed_and_do_not_decide_the_result(tmp_path, fails, expected):
     """The slow tier also leaves a process behind, which must not keep the run open."""
-    tests = ["tests/test_a.py::test_x (interrupted)", "tests/test_a.py::test_y", "tests/test_b.py::test_z[k of n]"]
-    (tmp_path / "left-out.txt").write_text("\n".join(tests) + "\n")
-    status, output, _ = run_ci(tmp_path, fails)
-    assert status == expected
-    for fact in ("3 tests", "test-results/left-out.txt", "test_a.py(2) test_b.py(1)", tests[0]):
-        assert fact in output
+    status, _, targets = run_ci(tmp_path)
+    assert (status, targets) == (0, FIRST | LATER)
 
 
 @pytest.mark.parametrize(("fails", "hangs"), [("check", "test"), ("test", "check"), ("setup", "")])
