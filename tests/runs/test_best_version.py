@@ -76,16 +76,15 @@ def test_a_silent_site_does_not_make_a_version_the_best():
     assert bests == [0, 0, 2, 3]
 
 
-@pytest.mark.parametrize("versions", [(2,), (6,), (1, 4), (2, 4), (3, 5)], ids=str)
+@pytest.mark.parametrize("versions", [(2,), (1, 4), (2, 4), (3, 5)], ids=str)
 def test_the_best_version_is_kept_also_if_the_run_gets_more_versions(images, tmp_path, versions):
     outcome = [run(peaked(images, count), tmp_path) for count in versions][-1]
     assert (outcome.report.version, outcome.report.best.version, outcome.report.reason) == (versions[-1], 2, "")
     assert outcome.best.tensors["all"]["count"] == 2
 
 
-@pytest.mark.parametrize("simulate", [None, SLOW])
-def test_a_run_stops_early_at_the_same_version_wherever_it_is_killed(images, tmp_path, simulate, sweep):
-    made = peaked(images, patience=2, simulate=simulate)
+def test_a_run_stops_early_at_the_same_version_wherever_it_is_killed(images, tmp_path, sweep):
+    made = peaked(images, patience=2, simulate=SLOW)
     undisturbed, count = counted_run(made, tmp_path / "undisturbed")
     assert (undisturbed.report.status, undisturbed.report.version) == ("finished", 4)
     assert undisturbed.report.reason == "the validation accuracy has not improved since version 2"

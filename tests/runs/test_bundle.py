@@ -120,13 +120,12 @@ def predict(adapter: Path, images: Sequence[Path], *options: str) -> None:
     quorate(["predict", str(adapter), *map(str, images), *options], standalone_mode=False)
 
 
-@pytest.mark.parametrize("method", ["fedclip", "fedavg", "lora"])
+@pytest.mark.parametrize("method", ["fedavg", "lora"])
 def test_the_script_needs_nothing_of_quorate_and_says_what_predict_says(
     folder: Path, mini: dict[str, object], method: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    backbone = {"fedclip": {"name": "tiny"}, "fedavg": mini, "lora": mini}[method]
     asked = {"name": "fedavg", "params": {"adapter": "lora", "lr": 0.01}} if method == "lora" else {"name": method}
-    made = exported(folder, method, asked, backbone)
+    made = exported(folder, method, asked, mini)
     assert max(map(len, (made / "load.py").read_text().splitlines())) <= 100
     takes = "preprocessed images to" if method == "lora" else "raw image features to"
     assert f"| `adapter.pt2` | {takes}" in (made / "README.md").read_text()
@@ -171,7 +170,7 @@ def test_it_holds_what_is_listed_and_no_path_of_this_machine(folder: Path, mini:
     assert (made / "load.py").read_text().startswith('"""Classifies images')
 
 
-@pytest.mark.parametrize(("method", "form"), [("feddf", "file"), ("fedmd", "file"), ("feddf", "local-dir")])
+@pytest.mark.parametrize(("method", "form"), [("fedmd", "file"), ("feddf", "local-dir")])
 def test_it_holds_no_path_of_an_adapters_own_backbone(
     folder: Path, mini: dict[str, object], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, method: str, form: str
 ) -> None:

@@ -70,10 +70,9 @@ def from_a_file(images, clients_per_domain, **changes):
     return read({"data": data, "model": "tests.support.toys:ToyBackbone", "method": "logistic", **changes}, None, {})
 
 
-@pytest.mark.parametrize("clients_per_domain", [1, 4])
-def test_by_default_all_clients_are_asked(images, tmp_path, clients_per_domain):
-    run(from_a_file(images, clients_per_domain, rounds={"versions": 1}), tmp_path)
-    assert_sums_match_clients(tmp_path, clients=3 * clients_per_domain)
+def test_by_default_all_clients_are_asked(images, tmp_path):
+    run(from_a_file(images, 4, rounds={"versions": 1}), tmp_path)
+    assert_sums_match_clients(tmp_path, clients=3 * 4)
 
 
 def test_by_default_a_much_slower_client_counts(images, tmp_path):

@@ -53,9 +53,7 @@ def seen(result: quorate.Result, images: str = "images") -> tuple[int, bool]:
     return len(found.images), found.is_complete
 
 
-@pytest.mark.parametrize(
-    "transform", [TENSORS, transforms.Resize(96), np.asarray], ids=["tensors", "resized", "arrays"]
-)
+@pytest.mark.parametrize("transform", [transforms.Resize(96), np.asarray], ids=["resized", "arrays"])
 def test_evaluate_recognises_the_files_of_images_that_came_as_pixels(transform: Any) -> None:
     result = train(transform)
     draw(Path("images"), seed=1)

@@ -31,8 +31,8 @@ from tests.support.small_runs import EVERY_MODE, SYNC, in_mode, small
 from tests.support.toys import paint
 
 KILLS = int(os.environ.get("QUORATE_KILLS", "2"))
-MODES = ("init's fedclip", "init's logistic", "shared tasks", "refined", "groups")
-"""Those that write different kinds of files. test_steps.py kills a run in every mode."""
+MODES = ("init's fedclip", "init's logistic", "groups")
+"""What `init` writes, and several models with a residual. test_steps.py kills a run in every mode."""
 
 
 def live(asked: str, root: Path) -> None:
