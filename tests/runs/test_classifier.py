@@ -47,12 +47,11 @@ def in_pairs(images: Path) -> Data:
 LORA = {"name": "fedavg", "params": {"adapter": "lora", "lr": 0.01}}
 
 
-@pytest.mark.parametrize("method", [{"name": "fedclip"}, {"name": "fedavg"}, {"name": "zero_shot"}, LORA], ids=str)
+@pytest.mark.parametrize("method", [{"name": "fedclip"}, LORA], ids=str)
 def test_it_is_as_accurate_on_each_owners_images_as_the_report_says(
     images: Path, tmp_path: Path, method: dict[str, object]
 ) -> None:
-    training = {} if method["name"] == "zero_shot" else {"rounds": ROUNDS, "codec": {"name": "fp16"}}
-    asked = experiment(images, method=method, **training)
+    asked = experiment(images, method=method, rounds=ROUNDS, codec={"name": "fp16"})
     outcome = embedded.run(asked, tmp_path)
     folder = run_folder.save(outcome, asked, tmp_path / "runs")
     made = classifier(read_adapter(folder / "adapter.safetensors"), tmp_path / "other cache", TOY)

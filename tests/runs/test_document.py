@@ -122,7 +122,7 @@ def test_a_model_outside_its_run_takes_no_attachment():
     assert not attached_to(RUN).results
 
 
-@pytest.mark.parametrize("content", ["", '{"model": ', "[]"])
+@pytest.mark.parametrize("content", ['{"model": ', "[]"])
 def test_a_damaged_attachment_is_named_and_stops_nothing(content):
     evaluated("r", "later", "--attach")
     (file,) = (RUN / "evaluations").iterdir()

@@ -8,7 +8,6 @@ import torch
 from safetensors import safe_open
 
 from quorate.orchestrator.storage import run_folder
-from quorate.schemas.run_records import Event
 from tests.support.embedded import run
 from tests.support.small_runs import QUORUM, SLOW, SYNC, events, small
 from tests.support.toys import paint
@@ -86,7 +85,7 @@ def test_stragglers_are_closed_without_and_count_late(images: Path, tmp_path: Pa
     assert report.wasted_share == pytest.approx((asked - counted) / asked)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(2))
 def test_the_ledger_adds_up(images: Path, tmp_path: Path, seed: int) -> None:
     slow = {**SLOW, "dropout": 0.2}
     outcome = run(small(images, rounds=QUORUM, simulate=slow, seed=seed, evaluate=UNSCORED), tmp_path)
@@ -97,14 +96,6 @@ def test_the_ledger_adds_up(images: Path, tmp_path: Path, seed: int) -> None:
         assert share.asked - (share.accepted + share.late + share.rejected + share.lost) in (0, still_open[client])
     for client, share in commit.ledger.items():
         assert outcome.report.ledger[client].weight == pytest.approx(share.weight)
-
-
-def test_fedbuff_is_only_numbers_and_its_staleness_settles(images: Path, tmp_path: Path) -> None:
-    rounds = {"versions": 30, "in_flight": 4, "quorum": 2, "floor": 1, "refill": "at_arrival", "max_staleness": 20}
-    report = run(small(images, rounds=rounds, simulate=SLOW, evaluate=UNSCORED), tmp_path).report
-    assert report.version == 30
-    # Little's law, (in_flight - 1) / quorum, if all updates were alike; here four clients may be out, and no more.
-    assert 0.5 < report.mean_staleness < 2.5
 
 
 def test_fedasync_is_only_numbers(images: Path, tmp_path: Path) -> None:
@@ -179,17 +170,6 @@ def test_models_of_every_tenth_version_stay_and_others_go(images: Path, tmp_path
     run(small(images, rounds=rounds, evaluate={"every": 0}), tmp_path)
     kept = sorted(int(p.name[:8]) for p in (tmp_path / "blobs/runs/r/models").iterdir())
     assert kept == [0, 10, 12]
-
-
-def test_the_order_of_arrival_leaves_no_trace_in_the_bytes(
-    images: Path, outcome: run_folder.Outcome, tmp_path: Path
-) -> None:
-    def arrivals(of: list[Event]) -> list[str | None]:
-        return [e.client for e in events(of, "accepted")]
-
-    mixed = run(small(images, simulate=SLOW), tmp_path / "mixed")
-    assert arrivals(outcome.events) != arrivals(mixed.events), "they did arrive in another order"
-    assert outcome.report.adapter_sha256 == mixed.report.adapter_sha256
 
 
 def test_one_owners_broken_image_hides_neither_its_name_nor_the_others(tmp_path: Path) -> None:

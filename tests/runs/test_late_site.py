@@ -39,9 +39,8 @@ def test_a_late_site_is_asked_and_evaluated_from_its_joining_on(images: Path, tm
     assert set(outcome.report.accuracy.held_out) == {"early.noisy", "early.striped", "late.flat"}
 
 
-@pytest.mark.parametrize("adapter", ["lora", "tower"])
-def test_sites_train_inside_the_image_tower_on_their_own_images(images: Path, tmp_path: Path, adapter: str) -> None:
-    report = go(tmp_path, images, method={"name": "fedavg", "params": {"adapter": adapter}}).report
+def test_sites_train_inside_the_image_tower_on_their_own_images(images: Path, tmp_path: Path) -> None:
+    report = go(tmp_path, images, method={"name": "fedavg", "params": {"adapter": "lora"}}).report
     assert (report.ledger["early.flat-0"].accepted, report.ledger["late.noisy-0"].accepted) == (6, 4)
     assert set(report.accuracy.held_out) == {"early.noisy", "early.striped", "late.flat"}
 

@@ -1,6 +1,8 @@
 """LICFL in whole runs: owners who call things by each other's names get models of their own, in every mode."""
 
 import itertools
+from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -11,6 +13,7 @@ from quorate.infra.object_store.blobs import FileBlobs
 from quorate.learning.orchestrator_plugins import KEPT
 from quorate.orchestrator.engine.core.groups import lag
 from quorate.orchestrator.storage.commits import Commits
+from quorate.orchestrator.storage.run_folder import Outcome
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run
 from tests.support.planted_groups import CLIENTS, MODES, SYNC, listed, mean, planted
@@ -19,6 +22,20 @@ from tests.support.sweeps import Sweep
 
 __all__ = ["listed"]
 
+type InMode = Callable[[str], tuple[Outcome, Path]]
+
+
+@pytest.fixture(scope="module")
+def in_mode(listed: Path, tmp_path_factory: pytest.TempPathFactory) -> InMode:
+    """The run of a mode and the folder of its stores, for tests that only read them."""
+
+    @cache
+    def finished(mode: str) -> tuple[Outcome, Path]:
+        root = tmp_path_factory.mktemp("licfl")
+        return run(planted(listed, **MODES[mode]), root), root
+
+    return finished
+
 
 def cohorts(root: Path) -> list[list[str]]:
     last = Commits("r", FileBlobs(root / "blobs")).all()[-1]
@@ -26,17 +43,19 @@ def cohorts(root: Path) -> list[list[str]]:
 
 
 @pytest.mark.parametrize("mode", MODES)
-def test_owners_are_grouped_as_they_were_planted_in_every_mode(listed: Path, tmp_path: Path, mode: str) -> None:
-    outcome = run(planted(listed, **MODES[mode]), tmp_path)
+def test_owners_are_grouped_as_they_were_planted_in_every_mode(in_mode: InMode, mode: str) -> None:
+    outcome, root = in_mode(mode)
     assert outcome.report.status == "finished"
-    assert cohorts(tmp_path) == [list(CLIENTS[:4]), list(CLIENTS[4:])]
+    assert cohorts(root) == [list(CLIENTS[:4]), list(CLIENTS[4:])]
     assert set(outcome.tensors) == {"all", "cohort-0", "cohort-1", "visitors"}
 
 
-def test_models_of_their_own_serve_planted_groups_better_than_one_for_all(listed: Path, tmp_path: Path) -> None:
+def test_models_of_their_own_serve_planted_groups_better_than_one_for_all(
+    listed: Path, tmp_path: Path, in_mode: InMode
+) -> None:
     # One model answers each image once, and half of the owners call it otherwise: it is right for half at most.
     one = run(planted(listed, "fedavg", rounds={**SYNC, "versions": 5}), tmp_path / "one")
-    own = run(planted(listed, rounds=SYNC), tmp_path / "own")  # version 1, then four rounds of each cohort
+    own, _ = in_mode("synchronous")  # version 1, then four rounds of each cohort
     assert mean(one) <= 0.6
     assert mean(own) >= 0.9
 
@@ -75,9 +94,9 @@ def test_a_client_sends_as_many_bytes_as_in_federated_averaging(listed: Path, tm
     assert max(sizes[0] | sizes[1]) - min(sizes[0] | sizes[1]) < 64
 
 
-def test_who_is_not_in_version_1_is_placed_by_its_first_update(listed: Path, tmp_path: Path) -> None:
-    outcome = run(planted(listed, **MODES["buffered"]), tmp_path)
-    made = Commits("r", FileBlobs(tmp_path / "blobs")).all()
+def test_who_is_not_in_version_1_is_placed_by_its_first_update(in_mode: InMode) -> None:
+    outcome, root = in_mode("buffered")
+    made = Commits("r", FileBlobs(root / "blobs")).all()
     first = set(made[1].assignment)
     assert 0 < len(first) < len(CLIENTS), "some came later"
     assert set(made[-1].assignment) == set(CLIENTS)

@@ -9,6 +9,7 @@ import torch
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.report import Report
 from tests.support.embedded import run
 from tests.support.small_runs import FEDBUFF, QUORUM, SLOW, SYNC, events, small
 from tests.support.toys import paint
@@ -23,6 +24,12 @@ MODES: dict[str, dict[str, Any]] = {
 @pytest.fixture(scope="module")
 def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return paint(tmp_path_factory.mktemp("images"))
+
+
+@pytest.fixture(scope="module")
+def plain(images: Path, tmp_path_factory: pytest.TempPathFactory) -> Report:
+    """The report of a run whose method refines nothing."""
+    return run(small(images), tmp_path_factory.mktemp("plain")).report
 
 
 def refining(images: Path, so: str = "well", last: int = 10**9, **changes: Any) -> Experiment:
@@ -63,8 +70,9 @@ def test_a_member_is_the_model_that_its_client_began_from_and_its_update(images:
 @pytest.mark.parametrize(
     ("so", "word"), [("fails", "it cannot be done"), ("names", "names"), ("shapes", "shapes"), ("nan", "not finite")]
 )
-def test_whatever_goes_wrong_the_version_is_the_merged_model(images: Path, tmp_path: Path, so: str, word: str) -> None:
-    plain = run(small(images), tmp_path / "plain").report
+def test_whatever_goes_wrong_the_version_is_the_merged_model(
+    images: Path, tmp_path: Path, plain: Report, so: str, word: str
+) -> None:
     outcome = run(refining(images, so=so), tmp_path / "refined")
     assert outcome.report.adapter_sha256 == plain.adapter_sha256
     assert outcome.report.ledger == plain.ledger

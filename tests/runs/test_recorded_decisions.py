@@ -1,13 +1,13 @@
 """The engine decides as decisions.txt says. If that is meant to change, the failing test prints the new record.
 
 A record has a line for each second in which something was decided. `v2 of ENW` lacks south.
-With scripted workers, each trouble meets every kind of run. Real workers meet each trouble once, in the same record.
+With scripted workers, each trouble meets every kind of run. Real workers repeat a case of each kind of trouble.
 """
 
 import contextlib
 import json
 from dataclasses import replace
-from itertools import cycle, groupby
+from itertools import groupby
 from pathlib import Path
 
 import pytest
@@ -50,6 +50,17 @@ TROUBLES = {
     "fails-at-the-start": [Trouble("south", "describe", seconds=10, failure=FAILS)],
     "fails-in-round-2": [Trouble("south", "train", 1, seconds=10, failure=FAILS)],
 }
+WITH_REAL_WORKERS = (
+    "slow-to-encode plain",
+    "slow-in-round-2 masked",
+    "late masked-logistic",
+    "dead-in-round-2 plain",
+    "restarts-while-encoding masked-logistic",
+    "restarts-in-round-2 plain",
+    "refuses-in-round-2 masked-logistic",
+    "pending-in-round-2 masked",
+    "fails-at-the-start masked-logistic",
+)
 SHOWN_EVENTS = ("refused", "deferred", "described", "resumed", "delivered", "finished")
 START_EVENTS = ("paused", "postponed", "offline")
 
@@ -126,6 +137,6 @@ def test_the_engine_decides_as_recorded(case, ticking):
     assert_as_recorded(case, ticking)
 
 
-@pytest.mark.parametrize("case", [f"{trouble} {run}" for trouble, run in zip(TROUBLES, cycle(RUNS), strict=False)])
+@pytest.mark.parametrize("case", WITH_REAL_WORKERS)
 def test_real_workers_lead_to_the_same_decisions(case, ticking):
     assert_as_recorded(case, ticking)

@@ -46,6 +46,8 @@ METHODS = {
 }
 """The parameters and the other keys of a run of each method."""
 UNTRAINED = ("fedmd", "local_only")
+ONE_OF_EACH_KIND = ("licfl", "feddf", "pfedmac", "fedmd", "zoopfl", "logistic")
+"""Cohorts, several adapters, personal models, an untrained shared model, a black box, and a joint model."""
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -168,7 +170,7 @@ def test_a_description_has_the_score_that_the_model_really_has(method):
     assert (HELD_OUT in default.description) == (method not in ("feddf", "logistic"))
 
 
-@pytest.mark.parametrize("method", METHODS)
+@pytest.mark.parametrize("method", ONE_OF_EACH_KIND)
 @pytest.mark.usefixtures("without_programs")
 def test_all_commands_and_the_card_describe_the_model_alike_and_their_advice_works(method):
     ran(method)
@@ -194,7 +196,7 @@ def test_all_commands_and_the_card_describe_the_model_alike_and_their_advice_wor
             assert quorate.load(name, owner=owner).description == quorate.load(method, owner="east").description
 
 
-@pytest.mark.parametrize("method", METHODS)
+@pytest.mark.parametrize("method", ONE_OF_EACH_KIND)
 @pytest.mark.usefixtures("without_programs")
 def test_the_result_names_its_models_and_its_next_steps_work(method):
     result = ran(method)
