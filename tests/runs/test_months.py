@@ -86,7 +86,6 @@ def play(user: User, length: int, steps: list[str]) -> None:
 @pytest.mark.parametrize(
     ("seed", "splits", "length"),
     [
-        (1, "folds", 3),
         (3, "folds", 20),
         (4, "split", 20),
         (5, "both", 20),

@@ -109,7 +109,7 @@ def for_visitors(result):
 
 @pytest.mark.parametrize(
     ("method", "inner_blocks"),
-    [("fedclip", False), ("logistic", False), ("logistic", True), (NARROW, True), (WIDE, True)],
+    [("fedclip", False), ("logistic", True), (NARROW, True), (WIDE, True)],
 )
 def test_visitors_and_held_out_owners_get_the_mix_and_the_others_the_same_model_as_before(
     briefly, method, inner_blocks

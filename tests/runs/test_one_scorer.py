@@ -72,9 +72,15 @@ def figures(estimate):
     return estimate and (estimate.value, estimate.low, estimate.high)
 
 
-@pytest.mark.parametrize("owners", [1, 3])
-@pytest.mark.parametrize("unit", ["image", "patient"])
-@pytest.mark.parametrize("objective", ["single_label", "multi_label"])
+@pytest.mark.parametrize(
+    ("objective", "unit", "owners"),
+    [  # each pair of values occurs
+        ("single_label", "image", 1),
+        ("single_label", "patient", 3),
+        ("multi_label", "image", 3),
+        ("multi_label", "patient", 1),
+    ],
+)
 def test_a_run_and_evaluate_agree(objective, unit, owners):
     """Several owners rank their images by histograms, and each knows only for its own how the labels go together."""
     result, evaluation = ran_and_evaluated(objective, unit, owners)

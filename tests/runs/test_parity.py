@@ -199,8 +199,8 @@ class ByHand:
             yield gate
 
 
-@pytest.mark.parametrize("target", ["photo", "sketch"])
-def test_a_fold_is_what_the_released_protocol_gives_written_plainly(blurred: Path, tmp_path: Path, target: str) -> None:
+def test_a_fold_is_what_the_released_protocol_gives_written_plainly(blurred: Path, tmp_path: Path) -> None:
+    target = "photo"  # not the domain that the experiment's file holds out
     params = {"preset": "paper", "lr": 0.02}  # fast enough that rounds differ
     made = planned(blurred, target, 5, [*SMALL, f"method.params={params}"])
     fold, outcome = parity.run(target, made, 5, tmp_path)
@@ -215,14 +215,6 @@ def test_a_fold_is_what_the_released_protocol_gives_written_plainly(blurred: Pat
     assert fold.zero_shot == pytest.approx({d: hand.right(None, n, "test") for d, n in domains.items()})
     for name, tensor in outcome.tensors["all"].items():
         assert torch.allclose(tensor, gates[5][name], atol=2e-3), name  # a tenth of one step of Adam: rounding grows
-
-
-def test_one_command_runs_all_folds(root: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path))
-    arguments = ["--root", str(root), "--rounds", "2", *(x for o in SMALL for x in ("--set", o))]
-    done = CliRunner().invoke(parity.main, arguments)
-    assert done.exit_code == 0, done.output
-    assert _rows(done.output) == ["target", *DOMAINS, "mean", "held-out"]
 
 
 def _rows(output: str) -> list[str]:

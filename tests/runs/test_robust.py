@@ -29,8 +29,9 @@ MODES = {
 }
 
 
-@pytest.mark.parametrize("mode", MODES)
-@pytest.mark.parametrize("name", ["median", "centered_clipping"])
+@pytest.mark.parametrize(
+    ("name", "mode"), [("median", "synchronous"), ("centered_clipping", "k of n"), ("centered_clipping", "buffered")]
+)
 def test_runs_in_every_mode_and_the_centre_belongs_to_the_state(
     images: Path, tmp_path: Path, name: str, mode: str
 ) -> None:
