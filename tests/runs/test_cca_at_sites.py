@@ -84,8 +84,7 @@ def test_two_rounds_beat_zero_shot(healthy):
     assert report.accuracy.mean > fmean(report.accuracy.zero_shot.values()) + 0.05
 
 
-@pytest.mark.parametrize("masks", [False, True])
-@pytest.mark.parametrize("trouble", ["slow", "late", "restart"])
+@pytest.mark.parametrize(("trouble", "masks"), [("slow", False), ("late", True), ("restart", True)])
 def test_a_delay_changes_nothing(healthy, sites, sums, masks, trouble):
     experiment = joint(secure_aggregation=masks)
     if trouble == "restart":

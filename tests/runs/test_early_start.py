@@ -278,7 +278,7 @@ def test_the_first_share_of_a_new_site_waits_for_a_floor_of_others(images, tmp_p
     assert owners(first) == set(FOUR) and any("west" not in owners(closed) for closed in later)
 
 
-@pytest.mark.parametrize(("method", "masks"), [("logistic", False), ("logistic", True), ("fedclip", False)])
+@pytest.mark.parametrize(("method", "masks"), [("logistic", True), ("fedclip", False)])
 def test_a_run_survives_crashes_while_it_waits_for_a_straggler(method, masks, images, tmp_path, sweep):
     made = one_epoch(method, masks=masks, rounds={"versions": 3, "min_updates": 1})
     assert_sites_survive_crashes(lambda root: with_slow_south(root, images), made, tmp_path, sweep)

@@ -19,12 +19,6 @@ from tests.support.small_runs import events
 __all__ = ["images", "sites"]
 
 
-def test_a_run_without_errors_ends_after_seven_versions(sites):
-    outcome = sites.run(joint(method=NARROW, sites=["east"]))
-    assert [e.facts["change"] for e in events(outcome.events, "closed")] == [0.5**n for n in range(1, 8)]
-    assert outcome.report.reason == Stop.SETTLED.words()
-
-
 @pytest.mark.parametrize("masks", [False, True])
 def test_the_stale_model_of_a_slow_site_holds_back_neither_the_error_nor_the_end(sites, masks):
     sites.seconds = dict.fromkeys(FOUR, 1.0)

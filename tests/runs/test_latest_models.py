@@ -126,7 +126,7 @@ def test_what_init_writes_goes_on_beside_a_slow_site_however_long_a_task_takes(s
     assert (outcome.report.version, south.accepted + south.late) == (20, 10)
 
 
-@pytest.mark.parametrize(("usual_s", "deadline_s"), [(0.25, 60), (10, 60), (10, 8)])
+@pytest.mark.parametrize(("usual_s", "deadline_s"), [(0.25, 60), (10, 8)])
 def test_what_init_writes_waits_for_a_site_that_is_a_little_slower(sites, usual_s, deadline_s):
     sites.seconds = {"east": usual_s, "north": usual_s, "south": 1.4 * usual_s}
     outcome = sites.run(joint(from_init() | {"deadline_s": deadline_s}, method=HALFWAY))

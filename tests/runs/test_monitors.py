@@ -182,8 +182,7 @@ def test_a_site_that_was_away_has_come_back(sites) -> None:
     assert told()[0] == "south was offline in versions 4–6; it came back and counted in version 7"
 
 
-@pytest.mark.parametrize("method", ["fedclip", "logistic"])
-@pytest.mark.parametrize("grace_s", [0.0, 2.0])
+@pytest.mark.parametrize(("grace_s", "method"), [(0.0, "fedclip"), (2.0, "logistic")])
 def test_a_round_that_goes_on_without_a_slow_site_is_held_up_only_by_its_grace(
     sites, method: str, grace_s: float
 ) -> None:

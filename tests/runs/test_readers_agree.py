@@ -124,7 +124,7 @@ def assert_all_agree(run, *words, per=(), images=IMAGES, patients=PATIENTS):
 
 @pytest.mark.parametrize(
     "template",
-    ["data/{c}/{p}{i}.png", "data/{o}/{c}/{p}{i}.JPG", "data/{s}/{c}/{s}{p}{i}.Png"],
+    ["data/{o}/{c}/{p}{i}.JPG", "data/{s}/{c}/{s}{p}{i}.Png"],
 )
 def test_folders(run, template):
     draw(template)

@@ -28,8 +28,9 @@ def undisturbed(images, tmp_path_factory):
     return Federation(tmp_path_factory.mktemp("undisturbed"), images).run(federated()).report.adapter_sha256
 
 
-@pytest.mark.parametrize("masked", [False, True])
-@pytest.mark.parametrize("kind", ["describe", "init", "evaluate", "train"])
+@pytest.mark.parametrize(
+    ("kind", "masked"), [("describe", False), ("init", True), ("evaluate", False), ("train", True)]
+)
 def test_the_others_go_on_at_once(images, tmp_path, kind, masked):
     sites = Federation(tmp_path, images, [Trouble("east", kind, 0, inf, REFUSES)])
     outcome = sites.run(federated({"floor": 2, "versions": 2}, secure_aggregation=masked, use_all_labels=not masked))

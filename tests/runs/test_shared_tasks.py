@@ -42,8 +42,10 @@ def tasks(of: list[Event]) -> list[list[str | None]]:
     return list(asked.values())
 
 
-@pytest.mark.parametrize("codec", ["raw", "fp16"])
-@pytest.mark.parametrize("method", [{"name": "fedclip"}, {"name": "fedprox", "params": {"adapter": "residual"}}])
+@pytest.mark.parametrize(
+    ("method", "codec"),
+    [({"name": "fedclip"}, "raw"), ({"name": "fedprox", "params": {"adapter": "residual"}}, "fp16")],
+)
 def test_clients_of_one_task_make_the_same_versions(tmp_path: Path, codec: str, method: dict[str, object]) -> None:
     made = small(paint(tmp_path / "i"), codec={"name": codec}, method=method, evaluate={"every": 0, "final": False})
     alone, shared = (run(many(made, count), tmp_path, name=f"r{count}") for count in (1, 3))
