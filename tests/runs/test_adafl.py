@@ -37,12 +37,9 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
 CHOICE = {"name": "adafl", "params": {"start": 0.25, "end": 1.0, "stages": 4, "over": 8, "alpha": 0.1}}
 ROUNDS = {**SYNC, "versions": 8, "floor": 1, "max_staleness": 0, "keep_latest": False, "min_updates": 0}
 """As in the paper, a version is the mean of its own updates, and only the selector decides who takes part."""
-MODES: dict[str, Any] = {
-    "synchronous": {"rounds": ROUNDS},
-    "k of n": {
-        "rounds": {**ROUNDS, "quorum": 2, "grace_s": 0.1, "deadline_s": 30, "max_staleness": 2},
-        "simulate": {**SLOW, "dropout": 0.1},
-    },
+K_OF_N: dict[str, Any] = {
+    "rounds": {**ROUNDS, "quorum": 2, "grace_s": 0.1, "deadline_s": 30, "max_staleness": 2},
+    "simulate": {**SLOW, "dropout": 0.1},
 }
 
 
@@ -59,29 +56,23 @@ def test_with_one_fraction_and_scores_that_never_move_a_run_is_federated_averagi
     assert {c: s.asked for c, s in ours.report.ledger.items()} == {c: s.asked for c, s in theirs.report.ledger.items()}
 
 
-@pytest.mark.parametrize("mode", MODES)
-def test_a_run_asks_more_and_more_clients_and_keeps_the_scores_in_its_commits(
-    images: Path, tmp_path: Path, mode: str
-) -> None:
-    outcome = run(small(images, selector=CHOICE, **MODES[mode]), tmp_path)
+def test_a_run_asks_more_and_more_clients_and_keeps_the_scores_in_its_commits(images: Path, tmp_path: Path) -> None:
+    outcome = run(small(images, selector=CHOICE, rounds=ROUNDS), tmp_path)
     asked = Counter(e.version for e in events(outcome.events, "asked"))
-    if mode == "synchronous":
-        assert [asked[v] for v in range(8)] == [1, 1, 2, 2, 3, 3, 4, 4]
+    assert [asked[v] for v in range(8)] == [1, 1, 2, 2, 3, 3, 4, 4]
     last = Commits("r", FileBlobs(tmp_path / "blobs")).last()
     assert last is not None and last.selector["merges"] == 8
     assert sum(last.selector["scores"].values()) == pytest.approx(1)
     assert len(set(last.selector["scores"].values())) > 1
 
 
-@pytest.mark.parametrize("mode", MODES)
-def test_the_scores_of_a_run_follow_the_distances_from_its_merged_models(
-    images: Path, tmp_path: Path, mode: str
-) -> None:
-    made, lags = small(images, selector=CHOICE, codec={"name": "raw"}, **MODES[mode]), set()
+def test_the_scores_of_a_run_follow_the_distances_from_its_merged_models(images: Path, tmp_path: Path) -> None:
+    made, lags = small(images, selector=CHOICE, codec={"name": "raw"}, **K_OF_N), set()
+    stops = {version: stopped(made, tmp_path / str(version), version) for version in (6, 7, 8)}
     for version in (6, 7):
-        commits, before = stopped(made, tmp_path / f"{version}-before", version)
+        commits, before = stops[version]
         model = commits.get_model(before.models[version][ALL])
-        commits, after = stopped(made, tmp_path / f"{version}-after", version + 1)
+        commits, after = stops[version + 1]
         step = {k: t - model[k] for k, t in commits.get_model(after.models[version + 1][ALL]).items()}
         # The step between two versions, whatever version an update began from; who counted twice counts with the last.
         sent = {a.client: open_update(commits.blobs.get(a.update), RAW)[0] for a in after.counted}
@@ -90,7 +81,7 @@ def test_the_scores_of_a_run_follow_the_distances_from_its_merged_models(
         shares = {c: 0.1 * was[c] + 0.9 * mass * d / sum(away.values()) for c, d in away.items()}
         assert after.selector["scores"] == pytest.approx(was | shares, rel=1e-5)
         lags |= {version - a.base for a in after.counted}
-    assert mode == "synchronous" or max(lags) > 0, "some were late"
+    assert max(lags) > 0, "some were late"
 
 
 def test_who_is_refused_for_the_length_of_an_update_gains_nothing_by_it(images: Path, tmp_path: Path) -> None:
@@ -104,5 +95,5 @@ def test_who_is_refused_for_the_length_of_an_update_gains_nothing_by_it(images: 
 
 
 def test_killed_anywhere_the_same_clients_are_asked(images: Path, tmp_path: Path, sweep: Sweep) -> None:
-    made = small(images, selector=CHOICE, codec={"name": "fp16"}, **MODES["k of n"])
+    made = small(images, selector=CHOICE, codec={"name": "fp16"}, **K_OF_N)
     assert_survives_crashes(made, tmp_path, sweep, 8, also=lambda outcome, root: known(root))

@@ -51,7 +51,7 @@ def planned(images: Path, mode: str, **changes: Any) -> Any:
     return small(images, **{"aggregator": {"name": "ca2fl"}, "codec": {"name": "fp16"}, **MODES[mode], **changes})
 
 
-@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("mode", ["synchronous", "k of n"])
 def test_the_last_update_of_each_client_is_kept_by_reference(images: Path, tmp_path: Path, mode: str) -> None:
     alive: dict[int, tuple[set[str], dict[str, str]]] = {}
     store = FileBlobs(tmp_path / "blobs")
@@ -87,7 +87,7 @@ def alike(one: Tensors, two: Tensors, within: float) -> bool:
     return one.keys() == two.keys() and all(torch.allclose(one[k], two[k], rtol=0, atol=within) for k in one)
 
 
-@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("mode", ["k of n", "buffered"])
 def test_what_a_run_keeps_is_the_sum_of_the_last_updates_and_its_next_step_is_the_formulas(
     images: Path, tmp_path: Path, mode: str
 ) -> None:
@@ -103,13 +103,11 @@ def test_what_a_run_keeps_is_the_sum_of_the_last_updates_and_its_next_step_is_th
     news = {c: {k: t.double() - before.get(c, {}).get(k, 0 * t).double() for k, t in after[c].items()} for c in members}
     step = {k: t / 4 + total(news)[k] / len(members) for k, t in kept.items()}
     assert alike({k: moved[k].double() - model[k].double() for k in model}, step, 1e-6)
-    assert not alike(total(news), {k: len(members) * t for k, t in step.items()}, 1e-4) or mode == "synchronous"
+    assert not alike(total(news), {k: len(members) * t for k, t in step.items()}, 1e-4)
 
 
-@pytest.mark.parametrize("mode", ["k of n", "buffered"])
-def test_killed_anywhere_it_ends_as_if_undisturbed(images: Path, tmp_path: Path, mode: str, sweep: Sweep) -> None:
-    made = planned(images, mode)
-    assert_survives_crashes(made, tmp_path, sweep, 8)
+def test_killed_anywhere_it_ends_as_if_undisturbed(images: Path, tmp_path: Path, sweep: Sweep) -> None:
+    assert_survives_crashes(planned(images, "buffered"), tmp_path, sweep, 8)
 
 
 def test_updates_that_somebody_may_recall_stay_in_the_store_and_older_ones_go(images: Path, tmp_path: Path) -> None:

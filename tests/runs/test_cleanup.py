@@ -15,6 +15,7 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import lease, outages, run_folder
 from quorate.orchestrator.storage.commits import KEEP_EVERY, Commits
 from quorate.schemas.errors import BlobError, BlobUnavailable
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
 from tests.support.crashes import counted_run, facts
 from tests.support.embedded import Fuse, Killed, ignore, run, runtime
@@ -25,6 +26,9 @@ from tests.support.toys import paint
 
 GROWING = ("versions", "journal")
 """One small object of each for every version."""
+
+type Reference = tuple[Experiment, dict[str, int], int]
+"""An experiment, what its undisturbed run leaves, and the number of that run's operations."""
 
 
 def test_what_lies_in_the_store_does_not_grow_with_the_versions(tmp_path: Path) -> None:
@@ -61,10 +65,18 @@ def test_a_commit_names_the_models_that_somebody_may_ask_for_however_much_stalen
         assert set(commit.models) == came_from | {commit.version}
 
 
-def test_a_run_that_was_killed_again_and_again_leaves_nothing_that_nobody_refers_to(tmp_path: Path) -> None:
-    made = small(paint(tmp_path / "images"), codec={"name": "fp16"}, simulate=SLOW, rounds=FEDBUFF)
-    outcome, whole = counted_run(made, tmp_path / "undisturbed")
-    undisturbed = _left(tmp_path / "undisturbed", outcome)
+@pytest.fixture(scope="module")
+def reference(tmp_path_factory: pytest.TempPathFactory) -> Reference:
+    root = tmp_path_factory.mktemp("reference")
+    made = small(paint(root / "images"), codec={"name": "fp16"}, simulate=SLOW, rounds=FEDBUFF)
+    outcome, whole = counted_run(made, root / "r")
+    return made, _left(root / "r", outcome), whole
+
+
+def test_a_run_that_was_killed_again_and_again_leaves_nothing_that_nobody_refers_to(
+    reference: Reference, tmp_path: Path
+) -> None:
+    made, undisturbed, whole = reference
     for place in range(5, whole, 9):
         with contextlib.suppress(Killed):
             runs.execute(plan(made), runtime(tmp_path / "r", Fuse(place)), "r", ignore)
@@ -85,10 +97,11 @@ class Undeletable(FileBlobs):
         super().delete(*keys)
 
 
-def test_what_could_not_be_deleted_at_once_goes_at_the_end(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_what_could_not_be_deleted_at_once_goes_at_the_end(
+    reference: Reference, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(outages, "FIRST_S", 0.0)
-    made = small(paint(tmp_path / "images"), codec={"name": "fp16"}, simulate=SLOW, rounds=FEDBUFF)
-    undisturbed = _left(tmp_path / "undisturbed", run(made, tmp_path / "undisturbed"))
+    made, undisturbed, _ = reference
     for times in (3, 40):  # 40: in the sweep at the end too
         root = tmp_path / str(times)
         blobs = Undeletable(root / "blobs", BlobUnavailable("k: S3 says InternalError"), times)

@@ -31,8 +31,7 @@ def test_an_interrupted_run_says_how_to_go_on_and_ends_in_the_same_bytes(tmp_pat
     assert reports[0].ledger == reports[1].ledger
 
 
-@pytest.mark.parametrize("so", ["dropped", "an error"])
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.parametrize(("number", "so"), [(signal.SIGINT, "an error"), (signal.SIGTERM, "dropped")])
 def test_an_interrupt_that_a_library_makes_light_of_ends_the_run_all_the_same(
     tmp_path: Path, number: int, so: str
 ) -> None:

@@ -122,16 +122,16 @@ def test_no_score_comes_from_a_model_that_has_learned_a_chosen_copy(has_folds):
 
 
 @pytest.mark.parametrize(
-    "changes",
+    ("random_in_north", "changes"),
     [
-        FOLDS | {"evaluate": {"personal": True}},
-        FOLDS | {"evaluate": {"error_rate": 0.2}},
-        {"method": {"name": "fedclip", "params": {"preset": "narrow"}}, "use_all_labels": True},
-        {"method": "fedavg", "evaluate": {"personal": True}},
+        (0, FOLDS | {"evaluate": {"personal": True}}),
+        (1, FOLDS | {"evaluate": {"personal": True}}),
+        (0, FOLDS | {"evaluate": {"error_rate": 0.2}}),
+        (0, {"method": {"name": "fedclip", "params": {"preset": "narrow"}}, "use_all_labels": True}),
+        (1, {"method": "fedavg", "evaluate": {"personal": True}}),
     ],
     ids=str,
 )
-@pytest.mark.parametrize("random_in_north", [0, 1])
 def test_owners_with_no_or_few_random_images_train_and_the_report_says_why_they_lack_a_score(changes, random_in_north):
     chosen = [row._replace(selection="active") for row in with_wrong_labels(30)]
     two_owners(

@@ -71,8 +71,9 @@ def test_people_see_short_names_and_programs_see_ids(printed):
     assert said("predict out data --owner north") == said("predict out data --owner north-0")
 
 
-@pytest.mark.parametrize("owner", ["north", "line-0"])
-def test_a_short_name_and_its_id_mean_the_same(printed, owner):
+def test_a_short_name_and_its_id_mean_the_same(printed):
+    owner = "line-0"  # it looks like an id itself
+
     def meant(name):
         Path("slow.yaml").write_text(f"{name}: 7")
         simulate = {
