@@ -20,7 +20,7 @@ from quorate.learning.adapters.linear import LinearHead
 from quorate.learning.method import INNER, NOISE, SOLVER, Client, State
 from quorate.learning.objectives import log_odds
 from quorate.learning.privacy.centring import ONE, Centre, units_in
-from quorate.learning.privacy.evidence import BIAS, Evidence
+from quorate.learning.privacy.evidence import Evidence
 from quorate.learning.privacy.units import clipped_sum, unit_shares
 from quorate.learning.setting import Setting
 from quorate.schemas.messages import ALL
@@ -37,8 +37,9 @@ CLASSES_WEIGHT, COUNT_WEIGHT = 0.5, 0.1
 """The norm that a unit adds to these sums. The other sum of the round gets the rest."""
 RECOUNT_WEIGHT, RECOUNT_GAIN = 0.25, 0.2
 """The norm that a unit adds to CLASSES after the centring, and how far each such sum moves the shares."""
+BIAS = 0.15
 ALONG = sqrt(1 - BIAS**2)
-"""The weight of an offset from the centre, in a row of a gradient."""
+"""The weights of the bias and of an offset from the centre, in a row of a gradient."""
 ZERO_SHOT = 0.7
 """The weight of zero-shot in the first head, per radius: it counts for less where all images look alike."""
 MOMENTUM, DISTANCE, MOST_DISTANCE = 0.4, 100.0, 1000.0
