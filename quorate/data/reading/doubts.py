@@ -69,6 +69,9 @@ INFINITY = re.compile(r"[-+]?inf(inity)?", re.IGNORECASE)
 RARER = 3
 """The usual number has at least so many times the images of a stray cell."""
 
+MOST_STRAYS = 3
+"""More texts among numbers are classes, such as the letters beside digits."""
+
 FEWEST_OF_CLASS = 5
 """Among numbers, any text with fewer images may be a stray cell."""
 
@@ -149,7 +152,9 @@ def about_strays(counts: Mapping[str, int], answered: Collection[str]) -> Iterat
     """
     numbers = {name: count for name, count in counts.items() if NUMBER.fullmatch(name)}
     texts = {name: counts[name] for name in sorted(words_among_numbers(counts)) if not is_like_no_label(name)}
-    if 2 * sum(numbers.values()) <= sum(counts.values()) or not all(_is_stray(*own, numbers) for own in texts.items()):
+    if len(texts) > MOST_STRAYS or 2 * sum(numbers.values()) <= sum(counts.values()):
+        return
+    if not all(_is_stray(*own, numbers) for own in texts.items()):
         return
     doubts = [
         Doubt(name, f"the class {name!r} of {counted(count, 'image')} may be a stray cell among numbers")

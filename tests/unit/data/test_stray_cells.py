@@ -93,3 +93,7 @@ def test_strays_are_told_by_their_form_in_any_language(strays):
 )
 def test_ordinary_classes_are_no_strays(counts):
     assert not list(about_strays(counts, ()))
+
+
+def test_several_rare_letters_beside_digits_are_classes():
+    assert not list(about_strays(dict.fromkeys("0123456789", 12) | dict.fromkeys("ABCD", 2), ()))
