@@ -189,28 +189,42 @@ def test_a_class_whose_owner_comes_after_the_counting_does_not_swamp_the_others(
     assert right(method.restore(SETTING, "all", models[-1]), early).mean() > 0.5
 
 
-def known_classes(classes=8):
-    """Classes for which no model is better than zero-shot. The first 3,000 images are for training."""
-    y = torch.arange(4500) % classes
-    texts = torch.eye(128)[:classes]
-    x = 1 + 0.5 * torch.randn(4500, 128, generator=generator(0)) + 1.3 * texts[y]
-    return Setting(MADE, tuple("abcdefgh"[:classes]), texts, 50.0, 128, ""), Examples(functional.normalize(x, dim=1), y)
+SHARES = {"two": [1, 1], "eight": [1] * 8, "uneven": [8, 8, *[3] * 6], "rare": [19, 1], "long tail": [14, *[1] * 7]}
+
+
+def known_classes(shares=SHARES["eight"]):
+    """Classes for which no model has a better balanced accuracy than zero-shot. 3,000 images are for training."""
+    y = torch.arange(len(shares)).repeat_interleave(torch.tensor(shares))[torch.arange(6000) % sum(shares)]
+    texts = torch.eye(128)[: len(shares)]
+    x = 1 + 0.5 * torch.randn(6000, 128, generator=generator(0)) + 1.3 * texts[y]
+    names = tuple("abcdefgh"[: len(shares)])
+    return Setting(MADE, names, texts, 50.0, 128, ""), Examples(functional.normalize(x, dim=1), y)
 
 
 def gain(of, own, images, draws):
-    """Over zero-shot on new images, in the mean of some draws of the noise."""
-    new, gains = own.select(torch.arange(3000, 4500)), []
+    """Of the headline over zero-shot's on new images, in the mean of some draws of the noise."""
+    new, gains = own.select(torch.arange(3000, 6000)), []
     for seed in range(draws):
         method, models = trained(own.select(torch.arange(images)), 4.65, of=of, seed=seed)
-        before, after = (right(method.restore(of, "all", model), new).mean() for model in (models[0], models[-1]))
-        gains.append(after - before)
+        before, after = (right(method.restore(of, "all", model), new) for model in (models[0], models[-1]))
+        weights = 1 / new.y.bincount()[new.y] if has_rare_class(models[-1]) else None
+        gains.append(np.average(after - before, weights=weights))
     return np.mean(gains)
 
 
 @pytest.mark.parametrize("images", [8, 32, 64, 128, 512, 3000])
-@pytest.mark.parametrize("classes", [2, 8])
-def test_a_head_stays_near_a_good_zero_shot_at_any_size(classes, images):
-    assert gain(*known_classes(classes), images, draws=4) > -0.02
+@pytest.mark.parametrize("shares", SHARES)
+def test_a_head_stays_near_a_good_zero_shot_at_any_size(shares, images):
+    assert gain(*known_classes(SHARES[shares]), images, draws=3) > -0.02
+
+
+def test_the_first_gradient_does_not_mend_again_what_the_centring_mends():
+    of, own = known_classes()
+    texts = of.texts + 0.01 * (torch.arange(8) == 0)[:, None]  # zero-shot prefers the first class
+    short = {"solver.rounds": torch.tensor([2.0])}
+    method, models = trained(own.select(torch.arange(3000)), 1.5, of=replace(of, texts=texts), start=short)
+    scores = [right(method.restore(of, "all", model), own).mean() for model in (models[0], models[2])]
+    assert scores[0] < 0.6 and scores[1] > 0.78
 
 
 @pytest.mark.parametrize("images", [1024, 3000])

@@ -52,8 +52,8 @@ ADJUSTMENT, LABEL_ADJUSTMENT = 1.5, 0.5
 FIRST_STEPS, FULL_STEPS = 4.0, 16.0
 """In units per class and per standard deviation of the whole run's noise. Below the first, the head stays as it starts.
 Its steps then grow to their full length."""
-WITHOUT_EVIDENCE = 0.15
-"""The share of those steps that a head takes while it waits for evidence. Their noise changes few answers."""
+WITHOUT_EVIDENCE, FOR_RARE_CLASS = 0.15, 0.7
+"""The share of those steps that a head takes without evidence. A rare class has too few units to give any."""
 RARE, CLEARLY = 0.2, 2.0
 """A class is rare if it has less than this share of the commonest one's units, by so many deviations of the noise."""
 
@@ -146,11 +146,8 @@ class Solver:
         return functional.normalize(sums.T.contiguous(), dim=1)
 
     def needs_evidence(self, noise: float) -> bool:
-        """Whether the head leaves zero-shot only as far as the `Evidence` allows.
-
-        A rare class has too few units to give any, and would never be found. Most sets of labels have a rare one.
-        """
-        return bool(noise and self.is_cautious and self.is_new and not (self.has_rare_class or self.has_labels))
+        """Whether the head leaves zero-shot only as far as the `Evidence` allows. Labels need the centred head."""
+        return bool(noise and self.is_cautious and self.is_new and not self.has_labels)
 
     def trust(self, noise: float) -> float:
         """Return the share of a step that the number of units allows. noise: that in one round's sum."""
@@ -303,7 +300,8 @@ def _descended(
     before = Evidence.of(server)
     after = before.added(gradient, noise, float(solver.units), _gradient(solver, texts))
     model = _turned(model, solver, texts, after.trust - before.trust)
-    trust = after.trust.clamp(min=WITHOUT_EVIDENCE * solver.trust(noise))
+    least = (FOR_RARE_CLASS if solver.has_rare_class else WITHOUT_EVIDENCE) * solver.trust(noise)
+    trust = before.trust.clamp(min=least)  # the turn already mends what this gradient shows
     return _moved(model, solver, trust * move), {VELOCITY: velocity, TEXTS: texts} | after.tensors()
 
 
