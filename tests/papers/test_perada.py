@@ -14,10 +14,10 @@ from quorate.learning.method import Client, Examples, Merged
 from quorate.learning.methods._distillation import distil, divergence, mean_logits
 from quorate.learning.methods.perada import PerAda
 from quorate.learning.training import fit, local_update
-from quorate.orchestrator.experiment.loader import plan, read_experiment
-from quorate.orchestrator.experiment.shipped import shipped_files
+from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.base import Choice
 from quorate.schemas.messages import ALL, Portion
+from tests.support.few_shapes import read_example
 from tests.support.toys import client, examples, experiment, setting
 
 OF = setting(experiment(seed=3))
@@ -225,5 +225,5 @@ def test_only_the_first_versions_are_distilled() -> None:
 
 
 def test_a_file_that_distils_linear_heads_beside_late_owners_gets_a_warning_and_no_refusal() -> None:
-    (warning,) = plan(read_experiment(shipped_files()["perada"], ["rounds.keep_latest=true"])).warnings
+    (warning,) = plan(read_example("perada", ["rounds.keep_latest=true"])).warnings
     assert "distilled" in warning and "rounds.keep_latest" in warning

@@ -17,16 +17,16 @@ from quorate.infra.plugins import about, load, names, plugin_class
 from quorate.infra.settings import PREFIX, Settings
 from quorate.learning.method import Method, Update
 from quorate.orchestrator.experiment import key_list, plugin_list
-from quorate.orchestrator.experiment.loader import parse_experiment, plan, read_experiment
+from quorate.orchestrator.experiment.loader import parse_experiment, plan
 from quorate.orchestrator.experiment.parameters import parameters
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from quorate.orchestrator.experiment.shipped import shipped_files
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import parse
 from scripts import experiment_page, name_lists, plugin_pages, reference_pages
 from tests.support import sources
+from tests.support.few_shapes import read_example
 from tests.support.objectives import FOR_CLASSES
 from tests.support.toys import client, setting
 
@@ -151,7 +151,7 @@ def test_the_lists_of_commands_and_public_names_are_up_to_date() -> None:
 def test_the_page_of_a_method_has_a_command_that_runs_this_method(name: str) -> None:
     (block,) = blocks(read(f"docs/methods/{name}.md"), "sh")
     _, _, example, *options = shlex.split(block)
-    assert plan(read_experiment(shipped_files()[example], options[1::2])).experiment.method.name == name
+    assert plan(read_example(example, options[1::2])).experiment.method.name == name
 
 
 def test_the_readme_stays_short() -> None:
@@ -211,7 +211,7 @@ def test_what_the_page_of_methods_says_to_try_would_run() -> None:
     tried = [words for words in calls(plugin_list.as_markdown(), "quorate") if words[0] == "run"]
     assert len(tried) > 5
     for _, name, *rest in tried:
-        plan(read_experiment(shipped_files()[name], rest[1::2]))
+        plan(read_example(name, rest[1::2]))
 
 
 @pytest.mark.parametrize("page", PAGES, ids=IDS)

@@ -11,6 +11,7 @@ from quorate.orchestrator.experiment.defaults import with_defaults
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.shipped import as_text, shipped, shipped_files
 from quorate.schemas.errors import ConfigError
+from tests.support.few_shapes import read_example
 
 FOLDER = Path(__file__).resolve().parents[2] / "experiments"
 
@@ -44,7 +45,7 @@ def test_a_misspelt_name_gets_the_right_one() -> None:
 
 @pytest.mark.parametrize("name", shipped_files())
 def test_with_its_defaults_spelled_out_it_is_still_a_valid_experiment(name: str) -> None:
-    document = with_defaults(plan(read(name, None, {})))
+    document = with_defaults(plan(read_example(name)))
     assert with_defaults(plan(read(document, None, {}))) == document
 
 

@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 import quorate
-from quorate.api.functions import read
 from quorate.infra.plugins import names
 from quorate.orchestrator.experiment.loader import plan
 from tests.support.chosen_model import with_shared_model
 from tests.support.export_checks import assert_export_works
+from tests.support.few_shapes import read_example
 from tests.support.toys import paint, table
 
 IMAGE = Path("images/flat/blue/000.png")
@@ -36,7 +36,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 
 def shortened(example: str) -> dict[str, Any]:
     """Changes that leave an example only the clients that its plugins need."""
-    planned = plan(read(example, None, {}))
+    planned = plan(read_example(example, most=3))
     count = max(planned.aggregator.least, 3 if planned.experiment.is_protected else 2)
     clients = [*sorted(planned.method.named), *(f"owner-{i}" for i in range(count))]
     file = table(Path("images"), client=lambda i: clients[i % len(clients)])
@@ -60,6 +60,6 @@ def test_an_adapter_is_exported(adapter: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize("example", EXAMPLES)
 def test_an_example_is_exported(example: str, tmp_path: Path) -> None:
     result = quorate.run(example, verbose=False, **shortened(example) | EXAMPLES[example])
-    if plan(read(example, None, {})).method.traits.groups:
+    if plan(read_example(example, most=3)).method.traits.groups:
         result = quorate.load(result.name, client="owner-0")
     assert_export_works(with_shared_model(result), tmp_path / "export", IMAGE)

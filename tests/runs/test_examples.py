@@ -19,6 +19,7 @@ from quorate.orchestrator.experiment.loader import resolve_document
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Data
 from tests.support.api_experiments import TOY
+from tests.support.few_shapes import draw_fewer
 from tests.support.page_examples import FENCE, ROOT, type_line
 
 TUTORIAL = ROOT / "docs/tutorial.md"  # tests/stack/test_tutorial.py types it
@@ -66,6 +67,7 @@ def follow(page: Path) -> None:
 
 def shortened(document: Document, folder: Path) -> Resolved:
     """The experiment with few versions, few images, and a bundled CLIP in place of a download."""
+    draw_fewer(document)
     resolved = resolve_document(document, folder)
     experiment = resolved.experiment
     rounds, model, data = experiment.rounds, experiment.model, experiment.data

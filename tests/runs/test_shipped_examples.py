@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 import quorate
-from quorate.api.functions import read
 from quorate.orchestrator.experiment.shipped import shipped_files
 from quorate.schemas.experiment import Data
+from tests.support.few_shapes import changes_of_example, read_example
 from tests.support.toys import paint, parquet
 
 VERSIONS = {"fedmd": 3}
@@ -30,16 +30,11 @@ def stand_in(data: Data, folder: Path) -> dict[str, Any]:
 @pytest.mark.parametrize("name", shipped_files())
 def test_it_runs(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    experiment = read(name, None, {})
-    data, public = experiment.data, experiment.public
+    data = read_example(name).data
     versions = VERSIONS.get(name, 1)
-    changes: dict[str, Any] = {"rounds": {"versions": versions}, "evaluate": {"final": False}}
+    changes = changes_of_example(name) | {"rounds": {"versions": versions}, "evaluate": {"final": False}}
     if data.name in ("folder", "huggingface"):  # their images are downloads
         changes["data"] = {"params": stand_in(data, tmp_path)}
-    if data.name == "shapes":
-        changes["data"] = {"params": {"per_class": 10}}
-    if public and public.name == "shapes":
-        changes["public"] = {"params": {"per_class": 3}}
     if name in SHORTER:
         changes["method"] = {"params": SHORTER[name]}
     result = quorate.run(name, verbose=False, model="tests.support.toys:ToyBackbone", **changes)
