@@ -316,7 +316,8 @@ def valkey_cli(words: str) -> str:
 
 def test_the_private_experiment_runs_with_noise_masks_and_signatures(signed: None) -> None:
     file = CLONE / "experiments/private.yaml"
-    file.write_text(file.read_text().replace("versions: 5", "versions: 2"))
+    shorter = file.read_text().replace("versions: 5", "versions: 2")
+    file.write_text(shorter.replace("evaluate: {every: 0}", "evaluate: {every: 0, alone: false}"))
     compose("up", "--detach", "--no-build", "--scale", "worker=1", timeout_s=300)
     wait_for_result()
     found = report_of("private")
