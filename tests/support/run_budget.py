@@ -10,7 +10,7 @@ from types import CodeType
 
 import pytest
 
-BUDGETS = {"smoke": 60, "runs": 6000, "releases": 300}
+BUDGETS = {"smoke": 60, "runs": 3600, "releases": 160}
 BUDGETS |= dict.fromkeys(("unit", "integration", "contracts", "papers", "project"), 0)
 """Before you raise a number, let the new test share a run or test a smaller part. Other folders are not counted."""
 ENTRY = ("quorate.orchestrator.run", "execute")
