@@ -120,6 +120,7 @@ def test_an_owner_is_required_once_the_others_have_converged_unless_it_is_offlin
         (LOGISTIC, 1, {}),
         (PATIENCE, 1, {}),
         (PATIENCE, 9, {"late": Reason.END}),
+        (PATIENCE | {"rounds": {"versions": 4, "min_updates": 0}}, 3, {}),
     ],
 )
 def test_a_joining_site_is_required_only_at_the_end_of_a_run_that_cannot_hold_for_it(changes, version, reasons):
