@@ -49,3 +49,10 @@ def test_no_two_names_differ_in_case_alone() -> None:
 def test_a_site_whose_name_leaves_no_room_is_told() -> None:
     with pytest.raises(DataError, match="too long, because the names of its owners begin with it"):
         owner_names(["photo"], "x" * 60)
+
+
+def test_a_long_name_of_a_site_is_accepted_as_long_as_its_owners_fit() -> None:
+    site = "x" * (64 - len(".photo"))
+    assert owner_names(["photo"], site) == {"photo": f"{site}.photo"}
+    with pytest.raises(DataError, match=site):
+        owner_names(["photos"], site)
