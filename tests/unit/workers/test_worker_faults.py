@@ -26,7 +26,9 @@ from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import failure_code, public_message, task_failure
 from quorate.workers.execution.site import Site
 from quorate.workers.scoring.evaluator import Evaluator
+from tests.support.default_sites import NOISE
 from tests.support.policies import site_data
+from tests.support.private_site import Hospital, folder
 from tests.support.toys import Office, experiment, paint
 from tests.support.worker_bench import Bench
 
@@ -301,6 +303,17 @@ def test_an_image_that_a_failed_disk_holds_is_no_unreadable_one(bench: Bench, mo
     monkeypatch.setattr(Evaluator, "_evaluate", fails)
     failed = bench.fail(bench.office.task("evaluate", "t", ["flat-0"], model=model))
     assert failed.code == "infra" and "its disk cannot be read" in failed.message
+
+
+def test_a_site_that_hides_faults_in_its_own_scores_still_reports_a_failed_disk(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fails(*_: object) -> None:
+        raise OSError(errno.EIO, "Input/output error")
+
+    site = Hospital(tmp_path, folder(paint(tmp_path / "own", per_class=2)), policy=NOISE)
+    monkeypatch.setattr(Evaluator, "_compare", fails)
+    assert site.bench.fail(site.office.task("evaluate", "e", ["north"], model=site.model)).code == "infra"
 
 
 @pytest.mark.parametrize(

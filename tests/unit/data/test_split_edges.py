@@ -1,0 +1,27 @@
+"""Splits of very small classes, and of runs whose earlier records have gaps."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from quorate.data.images import Images
+from quorate.data.splitting._scoring_split import ScoringSplitter
+from quorate.data.train_test_split import stratified
+from quorate.schemas.experiment import Data
+from quorate.schemas.splits import SplitRecord
+
+
+def test_a_class_of_two_keeps_a_training_image_when_both_other_parts_are_due_one():
+    labels = np.array([0, 1, 2, 2])  # the classes of one image can spare none
+    parts = stratified(labels, np.random.default_rng(0))
+    assert (labels[parts.train].tolist(), labels[parts.test].tolist(), len(parts.val)) == ([0, 1, 2], [2], 0)
+
+
+@pytest.mark.parametrize(("complete", "expected"), [((), True), ((True, True), True), ((True, False), False)])
+def test_the_record_of_a_scoring_run_is_complete_only_if_every_earlier_one_is(complete, expected):
+    paths, contents = [Path("0.png"), Path("1.png")], ("0" * 8, "1" * 8)
+    images = Images(paths, np.arange(2), classes=("cat", "dog"), domains=("all", "all"), contents=contents)
+    earlier = [SplitRecord(keys={}, is_complete=is_complete) for is_complete in complete]
+    record, changes = ScoringSplitter(Data(), 0).decide(images, earlier)
+    assert record.is_complete == changes.is_complete == expected
