@@ -12,11 +12,12 @@ from quorate.cli.app import COMMANDS
 from quorate.infra.access.keyring import read_keyring
 from quorate.infra.access.signatures import POOL, WorkerKey, public_key
 from quorate.infra.queues import bus
-from quorate.infra.settings import PREFIX, Settings
+from quorate.infra.settings import PREFIX
 from quorate.infra.terminal.host_commands import HostCommands
 from quorate.schemas.advice import Command, Flag, render
 from tests.charts.rendering import Helm, Object, container, containers, of_kind, pods, variables
 from tests.kubernetes.cluster import CHARTS, ROOT
+from tests.support.product import Settings
 
 CHART = "quorate"
 GATEWAY = {"gateway": {"enabled": True}}

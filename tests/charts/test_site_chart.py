@@ -11,9 +11,10 @@ from quorate.cli.app import COMMANDS
 from quorate.cli.compose.site_pod import Pod
 from quorate.infra.terminal.host_commands import HostCommands
 from quorate.schemas.experiment import SiteData
-from quorate.schemas.policy import Level, Policy
+from quorate.schemas.policy import Level
 from tests.charts.rendering import containers, of_kind, pods, variables
 from tests.kubernetes.cluster import CHARTS
+from tests.support.product import Policy
 
 CHART = "quorate-site"
 SITE = {"images": {"existingClaim": "images"}, "policy": {}}

@@ -5,16 +5,10 @@ import math
 import pytest
 import torch
 
-from quorate.compute.tensors import fingerprint, generator
-from quorate.infra.plugins import load, names
+from quorate import PluginError
 from quorate.learning.adapters.residual import Bottleneck
-from quorate.learning.method import Examples, Method
-from quorate.learning.readout import Cosine
-from quorate.learning.setting import Setting
-from quorate.learning.training import accuracy
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import PluginError
-from quorate.schemas.messages import ALL
+from quorate.plugin import Choice, Cosine, Examples, Method, Setting
+from tests.support.product import ALL, accuracy, fingerprint, generator, load, names
 from tests.support.toys import client, examples, experiment, pictured, setting
 
 PACKAGE = "quorate.learning.adapters"

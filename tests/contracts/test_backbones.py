@@ -16,15 +16,14 @@ import torch
 from PIL import Image
 from safetensors.torch import load_file, save_file
 
-from quorate.compute import device
-from quorate.infra.plugins import load, names
+from quorate import ConfigError, PluginError
 from quorate.models import _clip, _prompt_embeddings, _reproducible, _weights
 from quorate.models.tiny import Tiny
 from quorate.pixels.decoding import MAX_ASPECT_RATIO
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError, PluginError
+from quorate.plugin import Choice
 from tests.support.image_models import save_of_timm
 from tests.support.mini_clip import MINI, mini
+from tests.support.product import device, load, names
 
 __all__ = ["mini"]
 

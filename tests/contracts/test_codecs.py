@@ -9,13 +9,10 @@ import torch
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.compute.tensors import Tensors, pack
-from quorate.infra.plugins import load, names
-from quorate.learning.method import Update
-from quorate.learning.pipeline import RESIDUAL, Codec, Label, encode_update, of_method, open_update, write_update
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import CodecError, PluginError
-from quorate.schemas.messages import BlobRef
+from quorate import CodecError, PluginError
+from quorate.learning.pipeline import RESIDUAL, Label, encode_update, of_method, open_update, write_update
+from quorate.plugin import Choice, Codec, Tensors, Update
+from tests.support.product import BlobRef, load, names, pack
 from tests.support.toys import client, setting
 
 PACKAGE = "quorate.learning.codecs"

@@ -5,11 +5,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from quorate.data.images import Images
-from quorate.infra.plugins import load, names
+from quorate import PluginError
 from quorate.pixels.image_files import decode
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import PluginError
+from quorate.plugin import Choice, Images
+from tests.support.product import load, names
 from tests.support.toys import paint, parquet, table
 
 PACKAGE = "quorate.data.datasets"

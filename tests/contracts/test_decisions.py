@@ -12,11 +12,10 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.compute.tensors import Tensors
-from quorate.infra.plugins import load, names
+from quorate import PluginError
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import PluginError
+from quorate.plugin import Choice, Tensors
+from tests.support.product import load, names
 
 CONTRACTS = {
     "method": "test_methods", "codec": "test_codecs", "transform": "test_transforms", "backbone": "test_backbones",

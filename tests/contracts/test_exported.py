@@ -8,17 +8,14 @@ from pathlib import Path
 import pytest
 import torch
 
-from quorate.compute.tensors import fingerprint
-from quorate.data.encoding.features import Features
-from quorate.infra.plugins import load, names
 from quorate.learning.inference.adapter_file import Adapter
 from quorate.learning.inference.classifier import attached
 from quorate.learning.setting import agree
+from quorate.plugin import Choice
 from quorate.schemas.adapter import AdapterFacts
-from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Model, Setting
-from quorate.schemas.messages import ALL
 from tests.support.objectives import FOR_CLASSES
+from tests.support.product import ALL, Features, fingerprint, load, names
 from tests.support.toys import experiment
 
 METHODS = [Choice(name=name) for name in FOR_CLASSES]

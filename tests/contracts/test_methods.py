@@ -7,17 +7,12 @@ from pathlib import Path
 import pytest
 import torch
 
-from quorate.compute.tensors import fingerprint, pack, unpack
-from quorate.infra.plugins import about, load, names
-from quorate.learning.method import Method, State, Update
+from quorate import PluginError
+from quorate.infra.plugins import about
 from quorate.learning.pipeline import of_method
-from quorate.learning.readout import Cosine
-from quorate.learning.setting import Setting
-from quorate.learning.training import accuracy
-from quorate.schemas.base import Choice
+from quorate.plugin import Choice, Cosine, Method, Setting, State, Update
 from quorate.schemas.delivery import for_predicting
-from quorate.schemas.errors import PluginError
-from quorate.schemas.messages import ALL
+from tests.support.product import ALL, accuracy, fingerprint, load, names, pack, unpack
 from tests.support.toys import client, examples, experiment, pictured, setting
 
 PACKAGE = "quorate.learning.methods"

@@ -6,16 +6,14 @@ from dataclasses import replace
 import pytest
 import torch
 
-from quorate.compute.tensors import Tensors, fingerprint, norm
-from quorate.infra.plugins import load, names, plugin_class
-from quorate.learning.method import Client, Examples, Method, State, Update
+from quorate.compute.tensors import norm
+from quorate.infra.plugins import plugin_class
 from quorate.learning.noisy_opening import NoisyOpening
 from quorate.learning.opening import can_open
-from quorate.learning.setting import Setting
-from quorate.schemas.base import Choice
-from quorate.schemas.messages import ALL
+from quorate.plugin import Choice, Client, Examples, Method, Setting, State, Tensors, Update
 from quorate.workers.privacy.noisy_training import with_noise
 from tests.support.noisy_steps import Release, labelled, releases
+from tests.support.product import ALL, fingerprint, load, names
 from tests.support.toys import client, setting, written
 
 PACKAGE, NOISE, TASKS = "quorate.learning.methods", 0.7, 3

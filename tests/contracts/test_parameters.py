@@ -12,14 +12,13 @@ from typing import Literal, get_args, get_origin
 import pytest
 from pydantic import ValidationError
 
-from quorate.api.functions import read
 from quorate.infra import plugins
 from quorate.learning.methods._adapters_of_clients import Adapted
 from quorate.orchestrator.experiment.defaults import with_defaults
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from tests.support.objectives import FOR_CLASSES
 from tests.support.parameter_trials import attempt, plan_of_file, warnings_of
+from tests.support.product import plan, read
 
 NOTICEABLE, ROUNDING = 0.02, 1e-3
 """As shares of what the plugin learns, sends or selects."""

@@ -7,10 +7,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.data.images import Images
-from quorate.infra.plugins import load, names
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import DataError, PluginError
+from quorate import DataError, PluginError
+from quorate.plugin import Choice, Images
+from tests.support.product import load, names
 
 PACKAGE = "quorate.data.partitions"
 PARAMS: dict[str, dict[str, object]] = {

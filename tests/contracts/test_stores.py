@@ -8,13 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from quorate import StoreError
 from quorate.infra.clock import WallClock
-from quorate.infra.object_store.blobs import BlobStore, FileBlobs
-from quorate.infra.state_store.state import FileState, StateStore
+from quorate.infra.object_store.blobs import BlobStore
+from quorate.infra.state_store.state import StateStore
 from quorate.infra.state_store.stream import START, FileStream, Stream
-from quorate.schemas.errors import (
-    StoreError,
-)
+from tests.support.product import FileBlobs, FileState
 from tests.support.store_contracts import TestBlobs, TestState, TestStream, key, run, stream_clock
 
 __all__ = ["TestBlobs", "TestState", "TestStream", "key", "run"]

@@ -3,11 +3,9 @@
 import pytest
 import torch
 
-from quorate.compute.tensors import Tensors, fingerprint
-from quorate.infra.plugins import load, names
-from quorate.learning.pipeline import Transform
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import PluginError
+from quorate import PluginError
+from quorate.plugin import Choice, Tensors, Transform
+from tests.support.product import fingerprint, load, names
 
 PACKAGE = "quorate.learning.transforms"
 PARAMS: dict[str, dict[str, object]] = {"clip": {"norm": 2.0}, "momentum": {}}

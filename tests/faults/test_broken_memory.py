@@ -6,11 +6,11 @@ import pytest
 import redis
 
 from quorate.infra.queues.bus import KEYS
-from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.decisions import Sent
 from tests.stack.field import Field, stage, undisturbed
 from tests.stack.processes import held_up
 from tests.stack.servers import eventually
+from tests.support.product import Outcome
 
 __all__ = ["stage", "undisturbed"]
 FROZEN_S = 20.0

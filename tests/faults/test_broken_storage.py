@@ -4,11 +4,11 @@ import contextlib
 
 import pytest
 
-from quorate.orchestrator.storage.run_folder import Outcome
 from tests.stack.field import Field, stage, undisturbed
 from tests.stack.processes import held_up
 from tests.stack.s3_door import Action
 from tests.stack.servers import eventually
+from tests.support.product import Outcome
 
 __all__ = ["stage", "undisturbed"]
 GONE_S = 20.0

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.orchestrator.storage.run_folder import Outcome
 from tests.stack.field import ROOT, Field, stage, undisturbed
 from tests.stack.servers import needed
 from tests.stack.small_disk import fill, small_disk
+from tests.support.product import Outcome
 
 __all__ = ["stage", "undisturbed"]
 JUMPS = ("+3600", "-3600", "+0")

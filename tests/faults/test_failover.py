@@ -12,20 +12,10 @@ import pytest
 import redis
 import yaml
 
-from quorate.infra import settings
 from quorate.infra.access.permissions import user_name
 from quorate.infra.celery_app import make_app
-from quorate.infra.local.child_process import Child, wait_for
-from quorate.infra.local.free_ports import free_port
-from quorate.infra.local.local_servers import S3, Redis
-from quorate.infra.runtime import connect
 from quorate.infra.state_store.redis_state import RedisState, client, key
-from quorate.orchestrator import run as runs
 from quorate.orchestrator.engine.effects.protected_rounds import ProtectedRounds
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.errors import StoreUnavailable
-from quorate.schemas.run_records import Event
 from tests.stack.field import resolved
 from tests.stack.orders import Orders
 from tests.stack.proxy import RedisDoor
@@ -33,6 +23,20 @@ from tests.stack.replicas import PASSWORD, Pair, Watched
 from tests.stack.servers import HANGS_S, environment, eventually, needs_haproxy
 from tests.stack.sites import CLI, ROOT, exported
 from tests.support.fork_server import run, start
+from tests.support.product import (
+    S3,
+    Child,
+    Commits,
+    Event,
+    Redis,
+    StoreUnavailable,
+    connect,
+    free_port,
+    plan,
+    settings,
+    wait_for,
+)
+from tests.support.product import run as runs
 from tests.support.run_audit import whole
 from tests.support.toys import paint
 

@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 from quorate.orchestrator.storage.lease import LEASE_S
-from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.decisions import Sent
 from tests.stack.field import SYNC, Field, resolved, stage, undisturbed
 from tests.stack.proxy import Hold
 from tests.support import embedded
+from tests.support.product import Outcome
 
 __all__ = ["stage", "undisturbed"]
 

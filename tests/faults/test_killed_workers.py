@@ -8,18 +8,16 @@ from typing import Any
 
 import pytest
 
-from quorate.compute.tensors import unpack
 from quorate.infra.celery_app import make_app
-from quorate.infra.object_store.blobs import BlobStore, FileBlobs
+from quorate.infra.object_store.blobs import BlobStore
 from quorate.learning.pipeline import RESIDUAL
-from quorate.orchestrator.storage.commits import Commits
-from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.decisions import Sent, Started
-from quorate.schemas.messages import Manifest, attempt_id
+from quorate.schemas.messages import attempt_id
 from tests.stack.field import Field, resolved, stage, undisturbed
 from tests.stack.processes import Process, sessions
 from tests.stack.servers import eventually, shown_on
 from tests.support import embedded
+from tests.support.product import Commits, FileBlobs, Manifest, Outcome, unpack
 
 __all__ = ["stage", "undisturbed"]
 MANIFEST = r'manifest\r\n.*"task_id":"v1-flat-0-'

@@ -4,11 +4,9 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.orchestrator.storage.commits import Commits
-from quorate.orchestrator.storage.run_folder import Outcome
 from tests.stack.field import SYNC, Field, resolved, stage
 from tests.support import embedded
+from tests.support.product import Commits, FileBlobs, Outcome
 
 __all__ = ["stage"]
 

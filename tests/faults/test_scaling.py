@@ -7,9 +7,9 @@ import pytest
 
 from quorate.infra.celery_app import SOFT_SHUTDOWN_S
 from quorate.infra.queues.celery_shutdown import PATIENCE_S
-from quorate.orchestrator.storage.commits import Commits
 from tests.stack.field import SYNC, Field, resolved, stage
 from tests.support import embedded
+from tests.support.product import Commits
 
 __all__ = ["stage"]
 

@@ -7,13 +7,10 @@ import pytest
 import yaml
 from redis import Redis
 
-from quorate.infra.local.child_process import wait_for
-from quorate.infra.runtime import connect
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.causes import Stop
 from tests.stack.servers import environment, settings
 from tests.support.fork_server import start
 from tests.support.hospitals import BACKBONE, painted
+from tests.support.product import Commits, Stop, connect, wait_for
 from tests.support.run_audit import whole
 from tests.support.small_runs import events
 

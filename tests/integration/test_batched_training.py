@@ -12,18 +12,14 @@ import torch
 from torch import nn
 from torch.nn import functional
 
-from quorate.compute import device
-from quorate.compute.tensors import Tensors, generator
 from quorate.learning import local
 from quorate.learning.adapters.gate import AttentionGate
 from quorate.learning.adapters.linear import LinearHead
 from quorate.learning.adapters.residual import Bottleneck
 from quorate.learning.batched_training import Fitted, cross_entropy, fit_many
-from quorate.learning.local import Fit, LocalMethod
-from quorate.learning.method import Client, Examples, Update
-from quorate.learning.setting import Setting
-from quorate.learning.training import PADDING, Penalty, Recipe, contrastive, fit
-from quorate.schemas.messages import ALL
+from quorate.learning.training import PADDING, Penalty, contrastive, fit
+from quorate.plugin import Client, Examples, Fit, LocalMethod, Recipe, Setting, Tensors, Update
+from tests.support.product import ALL, device, generator
 from tests.support.toys import client, examples, setting
 
 SIZES = (70, 1, 32, 33, 5, 64, 40, 0)

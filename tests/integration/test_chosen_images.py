@@ -12,20 +12,17 @@ from quorate.data.image_copies import with_copies
 from quorate.data.image_list_cache import ImageListCache
 from quorate.data.splitting._scoring_split import ScoringSplitter
 from quorate.data.splitting.group_split import units_of
-from quorate.data.splitting.owners import read_images
 from quorate.data.splitting.run_split import Splitter
 from quorate.data.splitting.split_gaps import find_gaps
 from quorate.discovery.check.all_findings import all_findings
 from quorate.discovery.decision import decide
-from quorate.discovery.reading import Choices
 from quorate.discovery.show.field_list import folders_of
 from quorate.learning.linear.folds import fold_numbers, learns, models_without, votes
-from quorate.schemas.experiment import Data
-from quorate.schemas.policy import Policy
 from quorate.schemas.splits import FOLDS
 from quorate.workers.execution.site_result import split_of
 from quorate.workers.governance.refusals import of_counts
 from tests.support.chosen_images import NAMES, Row, batches, draw, labelled
+from tests.support.product import Choices, Data, Policy, read_images
 from tests.support.reading import read_data, read_table, warning_kinds
 
 CACHE = Path("cache")

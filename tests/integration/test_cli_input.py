@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 
 from quorate.infra.celery_app import VISIBILITY_S
-from quorate.infra.local.free_ports import free_port
 from quorate.infra.queues.bus import LONGEST_S
 from quorate.infra.queues.celery_bus import KILL_AFTER_S
 from tests.support.command_line import Quorate, cli, file, images, one_line, quorate
+from tests.support.product import free_port
 
 __all__ = ["cli", "file", "images", "quorate"]
 

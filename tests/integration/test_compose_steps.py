@@ -13,6 +13,7 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
+from quorate import ConfigError, DataError, SettingsError
 from quorate.cli import _containers
 from quorate.cli.app import COMMANDS, _show_host_commands
 from quorate.cli.compose import data_copy, delivery, host_files, host_user, owner_folders, owners_file, proposal, runs
@@ -23,12 +24,11 @@ from quorate.infra.terminal.formatting import echo
 from quorate.infra.terminal.host_commands import HostCommands
 from quorate.orchestrator.experiment.starting_model import split_warnings
 from quorate.orchestrator.service.overview import obstacle
-from quorate.orchestrator.service.spool import Ending, Spool, Submission
+from quorate.orchestrator.service.spool import Ending, Submission
 from quorate.orchestrator.service.supervisor import Supervisor
 from quorate.schemas.advice import TERMINAL
-from quorate.schemas.errors import ConfigError, DataError, SettingsError
-from quorate.schemas.experiment import Experiment
 from quorate.schemas.splits import SplitChanges
+from tests.support.product import Experiment, Spool
 from tests.support.site_images import write_site_images
 
 ROOT = Path(__file__).parents[2]

@@ -23,13 +23,13 @@ from torchvision import transforms
 from torchvision.datasets import ImageFolder, OxfordIIITPet
 
 import quorate
+from quorate import ConfigError, DataError, QuorateError
 from quorate.api.dataset_classes import ClassNames
 from quorate.api.dataset_copy import copy_datasets, copy_test
-from quorate.data.images import Images
-from quorate.data.splitting.owners import read_images
 from quorate.infra.terminal.formatting import print_warning
 from quorate.pixels.decoding import decode
-from quorate.schemas.errors import ConfigError, DataError, QuorateError
+from quorate.plugin import Images
+from tests.support.product import read_images
 from tests.support.toys import paint
 
 CACHE = Path("cache")

@@ -14,10 +14,10 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from quorate import DataError
 from quorate.pixels import decoding_processes
 from quorate.pixels.decoding_processes import DecodingProcesses, read_resized
 from quorate.pixels.image_transform import ImageTransform
-from quorate.schemas.errors import DataError
 from tests.stack.servers import eventually
 from tests.support.capabilities import can_create, needs_proc
 from tests.support.odd_images import png

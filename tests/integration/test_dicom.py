@@ -14,12 +14,12 @@ import pydicom
 import pytest
 from pydicom import encaps, pixels, uid
 
+from quorate import DataError
 from quorate.pixels import decoding, image_files
 from quorate.pixels.decoding import decode
 from quorate.pixels.decoding_processes import DecodingProcesses
 from quorate.pixels.image_files import Header
 from quorate.pixels.image_transform import ImageTransform
-from quorate.schemas.errors import DataError
 from tests.support.dicom_files import SECRET, dataset, dicom, item, written
 from tests.support.odd_images import Pixels, picture
 

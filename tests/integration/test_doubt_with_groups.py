@@ -7,21 +7,19 @@ import pytest
 import torch
 from pydantic import ValidationError
 
-from quorate.compute.tensors import generator
 from quorate.data.splitting.group_split import Overlap, overlaps
 from quorate.learning.linear.personal_model import adapt
 from quorate.orchestrator.engine.effects.update_checks import _impossible_doubt
 from quorate.reports._doubt import details, sentences
 from quorate.schemas.from_events._reliability import ReportedDoubt
-from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.messages import ClientResult, Description, Manifest, Split, to_loop
-from quorate.schemas.run_records import Event, OpenTask
+from quorate.schemas.messages import to_loop
 from quorate.schemas.scores import _doubt
 from quorate.schemas.scores._doubt import PooledDoubt
 from quorate.use.scoring.scores import Answers, calibration, scores
 from quorate.workers.scoring._doubt_sums import _pooled, in_bins
 from quorate.workers.scoring._pairing import grouped_pairs
 from quorate.workers.scoring.owner_scores import Evaluation, Scored
+from tests.support.product import ClientResult, Description, Evaluations, Event, Manifest, OpenTask, Split, generator
 
 SIZES = {
     "one": lambda patients, _: torch.ones(patients).long(),

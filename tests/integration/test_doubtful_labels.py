@@ -6,9 +6,9 @@ from unittest.mock import Mock
 import pytest
 
 import quorate
+from quorate import DataError
 from quorate.data.reading.unsure import Unsure
 from quorate.discovery.options import Question
-from quorate.schemas.errors import DataError
 from tests.support.layouts import answered, few_pictures, found, photos, table
 from tests.support.reading import read_data, read_table
 

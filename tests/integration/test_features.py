@@ -17,17 +17,16 @@ import structlog
 import torch
 from PIL import Image
 
+from quorate import DataError, StoreError
 from quorate.data.encoding import features, prefetch
 from quorate.data.encoding.encoding_progress import REPORT_EVERY_S, EncodingRate, Step, report, reporting_to
-from quorate.data.encoding.features import Features
 from quorate.data.feature_cache import claims
 from quorate.data.feature_cache.sqlite_store import SqliteStore
-from quorate.infra.plugins import load
 from quorate.pixels.image_files import decode, read
-from quorate.schemas.base import Choice, digest
-from quorate.schemas.errors import DataError, StoreError
+from quorate.plugin import Choice
 from tests.support.capabilities import needs_proc
 from tests.support.odd_images import picture, png, saved
+from tests.support.product import Features, digest, load
 from tests.support.toys import ToyBackbone, paint
 
 

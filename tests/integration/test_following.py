@@ -4,14 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from quorate.api.functions import read
+from quorate import ConfigError
 from quorate.api.training import init
 from quorate.infra import plugins
-from quorate.learning.method import Traits
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.errors import ConfigError
+from quorate.plugin import Traits
 from tests.support.exact_method import Exact
 from tests.support.objectives import FOR_CLASSES
+from tests.support.product import plan, read
 from tests.support.toys import paint, written
 
 FEW = {"params": {"per_class": 3}}

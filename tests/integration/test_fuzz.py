@@ -12,29 +12,38 @@ import pytest
 import torch
 from pydantic import ValidationError
 
-from quorate.compute.tensors import Tensors, pack, unpack
 from quorate.infra.clock import VirtualClock
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.state_store.state import FileState
 from quorate.infra.state_store.stream import FileStream
 from quorate.learning.codecs.raw import Raw
-from quorate.learning.method import State
 from quorate.learning.pipeline import Label, write_update
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.engine.effects.admission import Admission
 from quorate.orchestrator.engine.effects.rounds import RoundEffects
 from quorate.orchestrator.engine.effects.update_checks import MAX_WEIGHT, MIN_WEIGHT, admit
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import keys
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.base import canonical, digest
+from quorate.plugin import State, Tensors
 from quorate.schemas.decisions import read_entry
-from quorate.schemas.messages import ALL, BlobRef, ClientResult, Manifest, Rejected, TaskFailure
-from quorate.schemas.run_records import Event, OpenTask
+from quorate.schemas.messages import Rejected, TaskFailure
 from quorate.workers.execution.worker import Worker
 from tests.support.call_counts import at_most_calls
 from tests.support.contexts import context_of, hand_in, take_in
 from tests.support.mutations import mutants, noise
+from tests.support.product import (
+    ALL,
+    BlobRef,
+    ClientResult,
+    Commits,
+    Event,
+    FileBlobs,
+    FileState,
+    Manifest,
+    OpenTask,
+    canonical,
+    digest,
+    keys,
+    pack,
+    plan,
+    unpack,
+)
 from tests.support.states import (
     ask,
 )

@@ -8,14 +8,12 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from PIL import Image
 
+from quorate import DataError
 from quorate.data.images import NO_DOMAIN
-from quorate.data.reading.loader import read_folder
-from quorate.data.splitting.owners import Owners, read_owners
-from quorate.infra.plugins import load
+from quorate.data.splitting.owners import Owners
 from quorate.pixels.decoding import MAX_FILE_SIZE
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import DataError
-from quorate.schemas.experiment import Data
+from quorate.plugin import Choice, read_folder
+from tests.support.product import Data, load, read_owners
 from tests.support.reading import read_table
 from tests.support.toys import paint, table
 from tests.support.workbooks import workbook

@@ -9,10 +9,9 @@ from click.testing import CliRunner
 from PIL import Image, ImageDraw
 
 import quorate
-from quorate.api.functions import read
+from quorate import ConfigError, DataError
 from quorate.cli.init import init
-from quorate.orchestrator.experiment.loader import plan, read_experiment
-from quorate.schemas.errors import ConfigError, DataError
+from tests.support.product import plan, read, read_experiment
 from tests.support.toys import paint
 
 

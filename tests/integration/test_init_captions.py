@@ -5,13 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from quorate.data.splitting.owners import read_images
-from quorate.discovery.reading import Choices
-from quorate.schemas.errors import ConfigError, DataError
-from quorate.schemas.experiment import Data
+from quorate import ConfigError, DataError
 from quorate.use.labelled import source
 from quorate.workers.execution.site import read_site
 from tests.support.layouts import Found, expand, found, photos, run_init
+from tests.support.product import Choices, Data, read_images
 
 TEXTS = expand("a {a} {b}, on the {x}", a=["red", "blue", "beige"], b=["disc", "café"], x=["left", "right"])
 TWO = {f"{100 + n}.png": [text, f"we see ' ' {text}"] for n, text in enumerate(TEXTS)}

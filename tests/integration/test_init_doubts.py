@@ -10,11 +10,11 @@ from PIL import Image
 from pydicom import uid
 
 import quorate
+from quorate import DataError
 from quorate.cli.init import init
 from quorate.data.image_copies import with_copies
 from quorate.data.splitting.owners import owners_of
 from quorate.discovery.check.doubts import _is_misspelt
-from quorate.schemas.errors import DataError
 from tests.support.layouts import answered, answers, few_pictures, found, photos, table, texts
 from tests.support.reading import read_table
 from tests.support.scans import scans

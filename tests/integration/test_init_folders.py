@@ -9,8 +9,7 @@ import pytest
 from PIL import Image
 
 import quorate
-from quorate.data.splitting.owners import read_owners
-from quorate.schemas.errors import ConfigError, DataError
+from quorate import ConfigError, DataError
 from quorate.workers.execution.site import read_site
 from tests.support.layouts import (
     answered,
@@ -24,6 +23,7 @@ from tests.support.layouts import (
     table,
     texts,
 )
+from tests.support.product import read_owners
 
 __all__ = ["few_pictures"]
 

@@ -10,14 +10,13 @@ from click.testing import CliRunner
 from PIL import Image
 
 import quorate
+from quorate import DataError, PluginError
 from quorate.cli.data import data
 from quorate.data.findings import Finding
 from quorate.data.reading.group_rules import NamePattern
-from quorate.data.splitting.owners import read_images
 from quorate.discovery.check.group_advice import SIGNS
-from quorate.schemas.errors import DataError, PluginError
-from quorate.schemas.experiment import Data
 from tests.support.layouts import Found, found, photos, table
+from tests.support.product import Data, read_images
 from tests.support.scans import scans
 
 TOY = "tests.support.toys:ToyBackbone"

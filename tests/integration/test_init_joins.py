@@ -7,12 +7,11 @@ from pathlib import Path
 import pytest
 from pydantic import ValidationError
 
+from quorate import ConfigError, DataError
 from quorate.data.datasets.folder import Folder
-from quorate.discovery.reading import Choices
-from quorate.schemas.errors import ConfigError, DataError
-from quorate.use.labelled.source import read_labelled
 from quorate.use.scoring.columns import _texts
 from tests.support.layouts import Found, answered, answers, expand, few_pictures, found, photos, table, texts
+from tests.support.product import Choices, read_labelled
 
 __all__ = ["few_pictures"]
 

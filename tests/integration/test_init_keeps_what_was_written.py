@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from quorate import ConfigError
 from quorate.infra.formats.yaml_edits import YamlText
 from quorate.infra.formats.yaml_files import parse, read_mapping
-from quorate.schemas.errors import ConfigError
 from tests.support.site_federation import command
 from tests.support.site_images import write_site_images
 

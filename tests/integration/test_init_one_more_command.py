@@ -12,12 +12,11 @@ from click.testing import CliRunner
 from PIL import Image, ImageOps
 
 import quorate
+from quorate import ConfigError, DataError
 from quorate.cli.init import init
 from quorate.data.reading.image_index import ImageIndex
-from quorate.discovery.reading import Choices
-from quorate.schemas.errors import ConfigError, DataError
-from quorate.use.labelled.source import read_labelled
 from tests.support.layouts import Found, answered, answers, found, photos, table, texts
+from tests.support.product import Choices, read_labelled
 
 
 @pytest.fixture(autouse=True)

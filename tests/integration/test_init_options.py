@@ -5,13 +5,12 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.api.functions import read
+from quorate import ConfigError
 from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.models import open_clip
-from quorate.orchestrator.experiment.loader import plan, read_experiment
-from quorate.schemas.errors import ConfigError
 from tests.support.layouts import found, photos, roles_shown, run_init, table
 from tests.support.objectives import FOR_CLASSES
+from tests.support.product import plan, read, read_experiment
 
 NEED_PUBLIC = {"feddf", "fedmd", "perada"}
 ROLES = {"folder1": "owner", "folder2": "class"}

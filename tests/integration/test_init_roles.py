@@ -7,11 +7,11 @@ import pytest
 from click.testing import CliRunner
 
 import quorate
+from quorate import ConfigError, DataError
 from quorate.cli.init import init
-from quorate.data.splitting.owners import read_images
-from quorate.schemas.errors import ConfigError, DataError
 from quorate.workers.execution.site import read_site
 from tests.support.layouts import Found, answers, expand, found, photos, roles_shown, run_init, table
+from tests.support.product import read_images
 
 PETS, CITIES = ("cat", "dog"), ("berlin", "paris")
 

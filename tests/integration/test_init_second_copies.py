@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from quorate import DataError
 from quorate.data.reading.join import Join
 from quorate.discovery import twins
 from quorate.discovery.show.new_experiment import propose
-from quorate.schemas.errors import DataError
 from tests.support.layouts import answered, found, photos, table
 
 

@@ -8,11 +8,11 @@ import pytest
 from click.testing import CliRunner
 
 import quorate
+from quorate import DataError
 from quorate.cli.init import init
-from quorate.data.splitting.owners import read_owners
-from quorate.schemas.errors import DataError
 from quorate.workers.execution.site import read_site
 from tests.support.layouts import expand, few_pictures, found, masks, photos, run_init, table, texts
+from tests.support.product import read_owners
 
 __all__ = ["few_pictures"]
 

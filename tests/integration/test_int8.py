@@ -16,14 +16,12 @@ from torch import nn
 from torch.utils._python_dispatch import TorchDispatchMode
 
 from quorate.cli.cache import read_cache
-from quorate.compute import device
-from quorate.compute.tensors import generator
-from quorate.data.encoding.features import Features
 from quorate.models import _int8, _onnx_layers
 from quorate.models._inner_blocks import WithStatistics
 from quorate.models._int8 import quantised
 from quorate.models._onnx_layers import OnnxLayer, integer_weights, linear
 from tests.support.narrow_clips import PIXELS, clip
+from tests.support.product import Features, device, generator
 from tests.support.toys import paint
 
 pytestmark = pytest.mark.skipif(

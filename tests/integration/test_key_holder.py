@@ -7,16 +7,14 @@ from unittest.mock import MagicMock
 import pytest
 from click.testing import CliRunner
 
-from quorate.cli.app import quorate
-from quorate.compute.tensors import unpack
+from quorate import ConfigError
 from quorate.infra.sites import calls
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder, connect
 from quorate.orchestrator.privacy.masked_sum import sealed_seed
-from quorate.schemas.errors import ConfigError, StoreUnavailable
 from quorate.schemas.privacy import MaskRequest, Protection, Terms
-from quorate.workers.execution.site import Site, read_site
+from quorate.workers.execution.site import read_site
 from quorate.workers.privacy.protected_update import MASKED
+from tests.support.product import KeyHolder, Site, StoreUnavailable, quorate, unpack
 from tests.support.toys import paint
 from tests.support.worker_bench import Bench
 

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 import quorate
+from quorate import DataError
 from quorate.data.reading.label_log import checked
-from quorate.schemas.errors import DataError
 from tests.support.labelling import answer, draw, names, opened, rows_of, save, whole_rows
 from tests.support.reading import read_table, warning_kinds
 

@@ -7,7 +7,7 @@ import pytest
 from PIL import Image
 
 import quorate
-from quorate.schemas.errors import ConfigError, DataError, StoreError
+from quorate import ConfigError, DataError, StoreError
 from quorate.use.labelling import table_view
 from quorate.use.labelling.events import Event
 from quorate.use.labelling.labels import Target

@@ -13,10 +13,9 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 import quorate
-from quorate.discovery.reading import Choices
-from quorate.schemas.errors import DataError
-from quorate.use.labelled.source import read_labelled
+from quorate import DataError
 from tests.support.labelling import CLASSES, answer, draw, labels_in, names, opened, rows_of, save, truth, whole_rows
+from tests.support.product import Choices, read_labelled
 from tests.support.reading import read_table
 
 ARCHIVE = Path("archive")

@@ -7,14 +7,12 @@ import pytest
 from click.testing import CliRunner
 from PIL import Image
 
-from quorate.cli.app import quorate
-from quorate.data.images import Images
-from quorate.data.splitting.owners import Owner, Owners, read_owners
+from quorate import ConfigError
+from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.train_test_split import stratified
+from quorate.plugin import Choice, Images
 from quorate.reports import fonts, label_skew
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Data
+from tests.support.product import Data, quorate, read_owners
 from tests.support.toys import paint
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.schemas.errors import ConfigError
+from quorate import ConfigError
 from quorate.use.labelling import labellers
 from tests.support.labelling import (
     CLASSES,

@@ -7,18 +7,16 @@ import numpy as np
 import pytest
 
 import quorate
-from quorate.data.images import Images
+from quorate import DataError, PluginError
 from quorate.data.reading.path_patterns import Exclusions, PathPattern
 from quorate.data.splitting.run_split import Splitter
-from quorate.infra.plugins import load
 from quorate.orchestrator.experiment.starting_model import split_warnings
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import DataError, PluginError
-from quorate.schemas.experiment import Data
+from quorate.plugin import Choice, Images
 from quorate.schemas.names import separator_variants
 from quorate.schemas.splits import SplitChanges
 from tests.support.dicom_files import dicom
 from tests.support.layouts import expand, found, photos, table, texts
+from tests.support.product import Data, load
 
 
 @pytest.fixture(autouse=True)

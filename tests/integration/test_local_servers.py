@@ -6,13 +6,14 @@ from pathlib import Path
 
 import pytest
 
+from quorate import ConfigError, StoreError
 from quorate.infra.local import local_servers
 from quorate.infra.local._store_move import move_to_seaweedfs
-from quorate.infra.local.child_process import start, wait_for
-from quorate.infra.local.free_ports import free_port, free_ports, is_free
+from quorate.infra.local.child_process import start
+from quorate.infra.local.free_ports import free_ports, is_free
 from quorate.infra.site_access import site_access
-from quorate.schemas.errors import ConfigError, StoreError
 from tests.stack.servers import needed
+from tests.support.product import free_port, wait_for
 
 
 def test_a_missing_server_skips_on_a_laptop_and_fails_in_ci(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,15 +13,12 @@ import yaml
 from click.testing import Result
 from PIL import Image, PngImagePlugin
 
+from quorate import ConfigError, DataError
 from quorate.data.multimaps import lists_by_key
-from quorate.infra import settings
-from quorate.schemas.errors import ConfigError, DataError
-from quorate.schemas.experiment import Experiment, Setting
+from quorate.schemas.experiment import Setting
 from quorate.schemas.site_records import SentRecord
 from quorate.workers.execution.run_data import RunData
-from quorate.workers.execution.site import Site, read_site
-from quorate.workers.governance.approvals import Approvals
-from quorate.workers.governance.ledger import Ledger
+from quorate.workers.execution.site import read_site
 from quorate.workers.governance.site_file import SITE_FILE, read_site_file
 from quorate.workers.governance.unit_record import RECORD, TABLE, recorded_unit
 from quorate.workers.privacy.group_table import with_fixed_groups
@@ -37,6 +34,7 @@ from tests.support.invited_site import (  # noqa: F401
     told,
     worker,
 )
+from tests.support.product import Approvals, Experiment, Ledger, Site, settings
 from tests.support.site_federation import command
 from tests.support.site_images import write_site_images
 from tests.support.video_frames import write_videos

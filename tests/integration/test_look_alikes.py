@@ -7,7 +7,7 @@ from PIL import Image
 
 from quorate.data.look_alikes import with_look_alikes
 from quorate.data.multimaps import lists_by_key
-from quorate.data.reading.loader import read_folder
+from quorate.plugin import read_folder
 from tests.support.site_federation import command
 from tests.support.video_frames import write_videos
 

@@ -11,21 +11,18 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
+from quorate import LeaseLost
 from quorate.infra.local.frozen_processes import is_frozen
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.queues.hang_watch import HUNG_S
-from quorate.infra.settings import Settings
-from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.service.loop_watch import BUSY_S, LoopWatch, Usage
 from quorate.orchestrator.service.overview import obstacle
-from quorate.orchestrator.service.spool import Service, Spool, Submission
+from quorate.orchestrator.service.spool import Service, Submission
 from quorate.orchestrator.service.supervisor import PULSES, Supervisor
-from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage import lease as lease_module
 from quorate.orchestrator.storage.lease import CALL_S, IDLE_S, UNLEASED_S, Lease, LeasedBlobs, loop_name
 from quorate.reports.run_catalog import RunCatalog
-from quorate.schemas.errors import LeaseLost, StoreUnavailable
 from quorate.status.run_rows import footnotes, row_of
+from tests.support.product import FileBlobs, FileState, Settings, Spool, StoreUnavailable, keys
 from tests.support.up_process import eventually
 
 LOOP = f"""

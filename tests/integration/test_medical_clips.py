@@ -15,16 +15,15 @@ from huggingface_hub import constants
 from PIL import Image
 from safetensors.torch import save_file
 
-from quorate.compute.tensors import generator
+from quorate import ConfigError, PluginError
 from quorate.infra.formats.yaml_files import Document
 from quorate.models import _build, _int8, _siglip, _weights
 from quorate.models._inner_blocks import InnerBlocks, WithStatistics, inner_blocks, why_no_blocks
 from quorate.models._tower_shape import depth_and_width
 from quorate.models._transformers_names import for_open_clip
-from quorate.models.open_clip import OpenClip
 from quorate.orchestrator.experiment.loader import parse_experiment
-from quorate.schemas.errors import ConfigError, PluginError
 from tests.support.medical_clips import biomedclip_config, save_biomedclip, save_medsiglip
+from tests.support.product import OpenClip, generator
 
 TEXTS = ["A chest X-ray, with an effusion.", "normal"]
 PIXELS = torch.randn(2, 3, 160, 160, generator=generator(0))

@@ -8,12 +8,12 @@ from urllib.parse import quote
 
 import pytest
 
+from quorate import DataError
 from quorate.data.reading import formats
-from quorate.data.splitting.owners import read_images
 from quorate.discovery.options import Question
-from quorate.schemas.errors import DataError
 from quorate.workers.execution.site import read_site
 from tests.support.layouts import answered, few_pictures, found_unasked, photos, run_init, table, texts
+from tests.support.product import read_images
 
 __all__ = ["few_pictures"]
 

@@ -7,16 +7,13 @@ import pytest
 import torch
 
 from benchmarks.encode import random_weights
-from quorate.compute.tensors import fingerprint, generator, on_device
-from quorate.infra.plugins import load
+from quorate.compute.tensors import on_device
 from quorate.learning.adapters.gate import AttentionGate
 from quorate.learning.batched_training import fit_many
-from quorate.learning.method import Client, Examples, Method
-from quorate.learning.training import Recipe
 from quorate.models._build import build
 from quorate.models._clip import Clip
-from quorate.schemas.base import Choice
-from quorate.schemas.messages import ALL
+from quorate.plugin import Choice, Client, Examples, Method, Recipe
+from tests.support.product import ALL, fingerprint, generator, load
 from tests.support.toys import setting
 from tests.support.worker_bench import Bench
 

@@ -7,15 +7,14 @@ import pytest
 from click.testing import CliRunner
 
 import quorate
+from quorate import DataError
 from quorate.cli.init import init
 from quorate.data.reading.unsure import Unsure, foreign_paths
 from quorate.discovery.options import Option, Question
-from quorate.discovery.reading import Choices
 from quorate.schemas.collected_errors import skipping_errors
-from quorate.schemas.errors import DataError
-from quorate.use.labelled.source import read_labelled
 from tests.support import labelling
 from tests.support.layouts import answered, found_unasked, photos, run_init, table, texts
+from tests.support.product import Choices, read_labelled
 from tests.support.reading import read_data, read_table
 from tests.support.site_federation import command
 

@@ -6,11 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.discovery.reading import Choices
-from quorate.schemas.errors import DataError
-from quorate.use.labelled.source import read_labelled
+from quorate import DataError
 from tests.support.api_experiments import TOY
 from tests.support.layouts import found, photos, table
+from tests.support.product import Choices, read_labelled
 from tests.support.site_federation import command
 
 

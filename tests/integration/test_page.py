@@ -10,8 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from quorate import ConfigError
 from quorate.infra.settings import require_extra
-from quorate.reports import run_document, timeline_text
+from quorate.reports import timeline_text
 from quorate.reports._classes import taken_for
 from quorate.reports.document import Room
 from quorate.reports.html import page, run_tables
@@ -19,10 +20,9 @@ from quorate.reports.html.charts import NAMED, charts
 from quorate.reports.html.confusion import MOST, matrix
 from quorate.reports.html.data import outcomes
 from quorate.reports.html.drawing import spread
-from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.timeline import TimelineRound
-from quorate.schemas.run_records import Event
 from tests.support.page_data import EVENTS, FOLDED, HOSTILE, SECTIONS, event, renamed, split, told
+from tests.support.product import Event, run_document
 
 
 class Read(HTMLParser):

@@ -10,19 +10,18 @@ import torch
 import yaml
 from pydantic import AfterValidator, BaseModel
 
-from quorate.compute.tensors import Tensors
+from quorate import ConfigError, PluginError
 from quorate.data.datasets.shapes import Shapes
 from quorate.infra.formats.yaml_files import LARGEST
-from quorate.learning.method import Traits
 from quorate.orchestrator.experiment.compatibility import incompatibility
-from quorate.orchestrator.experiment.loader import normalised, plan, read_experiment
+from quorate.orchestrator.experiment.loader import normalised
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.schemas.base import Choice, Frozen, canonical
-from quorate.schemas.errors import ConfigError, PluginError
-from quorate.schemas.experiment import Experiment, SiteData
+from quorate.plugin import Choice, Frozen, Tensors, Traits
+from quorate.schemas.experiment import SiteData
 from quorate.schemas.validation_errors import parse
 from tests.support.capabilities import needs_raw_names
 from tests.support.exact_method import Exact
+from tests.support.product import Experiment, canonical, plan, read_experiment
 
 FEW = "params: {per_class: 3}"
 """Reading an experiment draws its images."""

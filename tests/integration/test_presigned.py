@@ -12,10 +12,12 @@ from pathlib import Path
 import pytest
 from pydantic import SecretStr
 
+from quorate import BlobError
 from quorate.infra.object_store import presigned
-from quorate.schemas.errors import BlobCorrupt, BlobError, BlobMissing, BlobUnavailable
+from quorate.schemas.errors import BlobCorrupt, BlobMissing
 from quorate.schemas.messages import Grant
 from tests.stack.tls import certificate
+from tests.support.product import BlobUnavailable
 
 MB = 1_000_000
 STORED = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n"

@@ -8,12 +8,11 @@ import pytest
 import yaml
 from PIL import Image
 
+from quorate import DataError, PluginError
 from quorate.cli.check import check
-from quorate.data.splitting.owners import Owners, read_owners
-from quorate.infra.plugins import load
-from quorate.orchestrator.experiment.loader import read_experiment
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import DataError, PluginError
+from quorate.data.splitting.owners import Owners
+from quorate.plugin import Choice
+from tests.support.product import load, read_experiment, read_owners
 
 EXPERIMENTS = Path(__file__).parents[2] / "experiments"
 PACS = ("dog", "elephant", "giraffe", "guitar", "horse", "house", "person")

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from quorate import DataError
 from quorate.cli.init import init
 from quorate.data.reading.unsure import Unsure
 from quorate.discovery.options import Question
-from quorate.schemas.errors import DataError
 from tests.support.layouts import expand, few_pictures, found_unasked, photos, table
 from tests.support.reading import read_data, read_table
 

@@ -8,10 +8,11 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 import urllib3
 
+from quorate import BlobError, SettingsError
 from quorate.infra.network import server_readiness
 from quorate.infra.network.tls import certificate_error
 from quorate.infra.object_store.s3_blobs import S3Blobs, endpoint
-from quorate.schemas.errors import BlobError, BlobUnavailable, SettingsError
+from tests.support.product import BlobUnavailable
 
 Answer = tuple[int, dict[str, str], bytes]
 FINE: Answer = (200, {}, b"")

@@ -9,13 +9,13 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from quorate import DataError, PluginError
 from quorate.data.datasets.shapes import Shapes
 from quorate.data.shapes import generator
 from quorate.data.shapes.styles import PAINTERS
 from quorate.data.shapes.things import THINGS
-from quorate.infra.plugins import load
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import DataError, PluginError
+from quorate.plugin import Choice
+from tests.support.product import load
 
 KINDS = len(THINGS) * len(PAINTERS)
 COUNT = 3 * KINDS

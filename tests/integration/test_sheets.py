@@ -5,10 +5,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from quorate import DataError
 from quorate.data.reading.unsure import Unsure
 from quorate.infra.formats.tables import open_table
 from quorate.infra.formats.workbooks import UNSAVED, Formatting
-from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Setting
 from quorate.use.predicting.group_names import TableGroups
 from quorate.workers.execution.run_data import RunData

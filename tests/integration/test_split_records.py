@@ -13,16 +13,16 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from PIL import Image
 
-from quorate.data.images import Indices, ListedImage, build_images
-from quorate.data.splitting.owners import Owner, Owners, read_owners
+from quorate import ConfigError, DataError
+from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.splitting.run_split import Splitter
 from quorate.data.train_test_split import PARTS
-from quorate.schemas.errors import ConfigError, DataError
-from quorate.schemas.experiment import Data, Setting
+from quorate.plugin import Indices, ListedImage, build_images
+from quorate.schemas.experiment import Setting
 from quorate.schemas.splits import EarlierRun
 from quorate.workers.execution.run_data import RunData
-from quorate.workers.execution.site import Site
 from tests.support.policies import site_data
+from tests.support.product import Data, Site, read_owners
 from tests.support.toys import experiment
 
 DOMAINS, CLASSES = ("east", "north", "west"), ("cat", "dog")

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from quorate import ConfigError
 from quorate.api.starting_message import _summary, print_starting
-from quorate.schemas.errors import ConfigError
 
 
 def test_the_starting_message_is_printed_before_torch_is_loaded(tmp_path: Path) -> None:

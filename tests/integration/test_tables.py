@@ -15,10 +15,10 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from quorate import DataError
 from quorate.infra.formats import workbooks
 from quorate.infra.formats.tables import LARGEST, LONGEST, Table, open_table
 from quorate.infra.formats.text_encoding import text_encoding
-from quorate.schemas.errors import DataError
 from tests.support.workbooks import workbook
 
 SIMULATED_MAC = str(Path(__file__).parents[1] / "support/simulated_mac")

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from quorate import DataError
 from quorate.data.reading.tables import is_group_name
 from quorate.discovery.options import Question
 from quorate.infra.formats.tables import open_table, with_joined_header
-from quorate.schemas.errors import DataError
 from tests.support.layouts import answered, found, photos, table
 from tests.support.reading import read_data, read_table
 from tests.support.workbooks import workbook

@@ -8,13 +8,12 @@ import pytest
 import torch
 from torch import nn
 
-from quorate.compute.tensors import generator
 from quorate.learning.adapters.gate import AttentionGate
 from quorate.learning.adapters.linear import LinearHead
-from quorate.learning.method import Examples
 from quorate.learning.optimiser import Adam, Sgd
-from quorate.learning.readout import Cosine
-from quorate.learning.training import Recipe, accuracy, fit, one_thread
+from quorate.learning.training import fit, one_thread
+from quorate.plugin import Cosine, Examples, Recipe
+from tests.support.product import accuracy, generator
 from tests.support.toys import examples, setting
 
 

@@ -12,23 +12,15 @@ import yaml
 from structlog.testing import capture_logs
 from torch import nn
 
-from quorate.compute import device
+from quorate import ConfigError
 from quorate.compute.tensors import on_device
-from quorate.infra.plugins import load
-from quorate.infra.settings import Settings
 from quorate.learning import training_device
-from quorate.learning.method import Client, Merged, Method, Update
-from quorate.learning.setting import Setting
 from quorate.learning.training_device import WORTHWHILE, choose
-from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.orchestrator.experiment.preflight import checked_plan
 from quorate.orchestrator.outcome.summary import trained_on
-from quorate.schemas.base import Choice, canonical
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import ALL
-from quorate.schemas.run_records import Event
+from quorate.plugin import Choice, Client, Merged, Method, Setting, Update
 from tests.support.objectives import FOR_CLASSES
+from tests.support.product import ALL, Event, Experiment, Settings, canonical, device, load, read_experiment
 from tests.support.toys import TOY, ToyBackbone, ToyTower, client, examples, experiment, setting
 from tests.support.worker_bench import Bench
 

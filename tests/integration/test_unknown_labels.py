@@ -6,18 +6,17 @@ import numpy as np
 import pytest
 
 import quorate
+from quorate import ConfigError, DataError, QuorateError
 from quorate.data.datasets.csv import Csv
 from quorate.data.image_list_cache import ImageListCache
 from quorate.data.label_matrix import label_matrix
 from quorate.data.reading.data_params import data_of, recipe_of
-from quorate.data.splitting.owners import owners_of, read_images
+from quorate.data.splitting.owners import owners_of
 from quorate.discovery.decision import decide
-from quorate.discovery.reading import Choices
-from quorate.schemas.errors import ConfigError, DataError, QuorateError
-from quorate.schemas.experiment import Data
 from quorate.schemas.objective import ABSENT, PRESENT, UNKNOWN
 from quorate.use.labelled.trained_reading import Trained, TrainedReading
 from tests.support.layouts import found, photos
+from tests.support.product import Choices, Data, read_images
 from tests.support.reading import read_data, read_table, warning_kinds
 from tests.support.workbooks import workbook
 

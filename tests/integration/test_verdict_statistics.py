@@ -9,12 +9,12 @@ import torch
 
 from benchmarks import false_claims
 from quorate.learning.linear.own_model import image_weights
-from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.scores._paired import difference, of_folds
 from quorate.schemas.scores.benefit import Baselines
 from quorate.schemas.scores.intervals import share_interval, wilson
 from quorate.workers.scoring import owner_scores
 from quorate.workers.scoring._pairing import grouped_pairs, paired
+from tests.support.product import Evaluations
 
 RUNS = 500
 

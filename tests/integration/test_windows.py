@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from quorate import ConfigError
 from quorate.infra.local.local_servers import refuse_windows
-from quorate.infra.state_store.state import FileState
-from quorate.schemas.errors import ConfigError
+from tests.support.product import FileState
 
 ROOT = Path(__file__).parents[2]
 

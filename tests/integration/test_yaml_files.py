@@ -12,8 +12,8 @@ import yaml
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from quorate import ConfigError
 from quorate.infra.formats.yaml_files import DEEPEST, LARGEST, MOST, parse, read_mapping
-from quorate.schemas.errors import ConfigError
 from tests.support.call_counts import at_most_calls
 
 SLOW = (HealthCheck.too_slow, HealthCheck.function_scoped_fixture)

@@ -10,12 +10,11 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.infra.plugins import load
-from quorate.orchestrator.experiment.loader import plan
+from quorate import ConfigError
 from quorate.orchestrator.selectors.adafl import AdaFL
 from quorate.orchestrator.selectors.uniform import Uniform
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
+from quorate.plugin import Choice
+from tests.support.product import load, plan
 from tests.support.small_runs import SYNC, small
 from tests.support.toys import paint
 

@@ -11,18 +11,13 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.learning.method import State
 from quorate.learning.methods.fedavg import FedAvg
 from quorate.learning.pipeline import Label, write_update
 from quorate.orchestrator.aggregators.mean import Mean
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import keys
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.messages import ALL, BlobRef
-from quorate.schemas.rounds import Rounds
+from quorate.plugin import State
 from quorate.schemas.run_records import Accepted, Commit
 from tests.support.contexts import aggregation_after, context_of
+from tests.support.product import ALL, BlobRef, Commits, FileBlobs, Rounds, keys, plan
 from tests.support.toys import experiment
 
 NONE = BlobRef(key="k", sha256="0" * 64, size=0)

@@ -4,15 +4,13 @@ import pytest
 import torch
 from torch.nn import functional
 
-from quorate.compute.tensors import Tensors, fingerprint, norm
-from quorate.infra.plugins import load
-from quorate.learning.method import Examples
+from quorate import PluginError
+from quorate.compute.tensors import norm
 from quorate.learning.methods.fedavg import FedAvg
 from quorate.learning.methods.fedprox import FedProx
 from quorate.learning.methods.local_only import LocalOnly
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import PluginError
-from quorate.schemas.messages import ALL
+from quorate.plugin import Choice, Examples, Tensors
+from tests.support.product import ALL, fingerprint, load
 from tests.support.toys import client, experiment, setting
 
 GRADIENT_DESCENT = {"optimiser": "sgd", "lr": 0.2, "weight_decay": 0.0}

@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 import torch
 
-from quorate.compute.tensors import Tensors
+from quorate import ConfigError
 from quorate.orchestrator.aggregators.ca2fl import Ca2fl, CalibratedFold
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.errors import ConfigError
+from quorate.plugin import Tensors
+from tests.support.product import plan
 from tests.support.small_runs import SYNC, small
 from tests.support.toys import paint
 

@@ -8,12 +8,13 @@ from torch.nn.functional import normalize
 
 from benchmarks.photos.captions import attack
 from quorate.learning.linear import cca
-from quorate.learning.method import Client, added
+from quorate.learning.method import added
 from quorate.learning.methods._moments import triangle
 from quorate.learning.methods.cca import GAINS, TRAIN, VAL, Cca
 from quorate.learning.retrieval import recalls
-from quorate.schemas.messages import ALL
+from quorate.plugin import Client
 from tests.support import toys
+from tests.support.product import ALL
 
 DIM = 16
 SETTING = replace(toys.setting(toys.experiment(objective="captions")), dim=DIM, scale=1.0)

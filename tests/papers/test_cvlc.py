@@ -10,13 +10,11 @@ import torch
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.compute.tensors import Tensors
-from quorate.infra.plugins import load
+from quorate import CodecError, PluginError
 from quorate.learning.codecs.cvlc import BITS, COUNTS, LENGTHS, RANGES, SHAPE, filled, objective, plan, position_bits
-from quorate.learning.method import Update
-from quorate.learning.pipeline import RESIDUAL, Codec, encode_update
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import CodecError, PluginError
+from quorate.learning.pipeline import RESIDUAL, encode_update
+from quorate.plugin import Choice, Codec, Tensors, Update
+from tests.support.product import load
 from tests.support.toys import client, setting
 
 

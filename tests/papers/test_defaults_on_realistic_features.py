@@ -8,12 +8,10 @@ import torch
 from sklearn.linear_model import LogisticRegression
 from torch.nn.functional import normalize
 
-from quorate.compute.tensors import fingerprint
-from quorate.infra.plugins import load
 from quorate.learning.conditioning import DAMPING, whitened
-from quorate.learning.method import Examples
-from quorate.schemas.base import Choice
+from quorate.plugin import Choice, Examples
 from tests.support.federation import Federation, Owners, pooled
+from tests.support.product import fingerprint, load
 from tests.support.toys import experiment, setting
 
 Scene = tuple[torch.Tensor, Owners]

@@ -6,12 +6,12 @@ import pytest
 import torch
 from scipy import stats
 
+from quorate import ConfigError
 from quorate.compute.tensors import norm
 from quorate.learning.privacy import clipping, fixed_point, noise
 from quorate.orchestrator.privacy.budget import Budget, epsilon
 from quorate.orchestrator.privacy.masked_sum import unmasked_sum
 from quorate.orchestrator.privacy.mechanism import CLIP
-from quorate.schemas.errors import ConfigError
 from quorate.schemas.privacy import AdaptiveClip, Privacy, Terms
 from quorate.workers.privacy.protected_update import max_value
 from tests.support.protected_round import QUIET, Round, random_update

@@ -8,18 +8,13 @@ import pytest
 import torch
 from torch.nn import functional
 
-from quorate.compute.tensors import Tensors, generator
-from quorate.data.encoding.features import Features
 from quorate.data.train_test_split import permuted
-from quorate.infra.plugins import load
 from quorate.learning.adapters.gate import AttentionGate
 from quorate.learning.adapters.linear import LinearHead
-from quorate.learning.method import Client, Examples, Method
 from quorate.learning.methods.fedclip import PRESETS, FedClip
-from quorate.learning.readout import Cosine
-from quorate.learning.setting import Setting
-from quorate.learning.training import Recipe, accuracy, batches, contrastive, fit, local_update
-from quorate.schemas.base import Choice
+from quorate.learning.training import batches, contrastive, fit
+from quorate.plugin import Choice, Client, Cosine, Examples, Method, Recipe, Setting, Tensors, local_update
+from tests.support.product import Features, accuracy, generator, load
 from tests.support.toys import ToyBackbone, client, examples, experiment, paint, setting
 
 PAPER = Choice(name="fedclip", params={"preset": "paper"})

@@ -5,12 +5,10 @@ from typing import Any
 
 import torch
 
-from quorate.compute.tensors import Tensors, fingerprint
-from quorate.infra.plugins import load
-from quorate.learning.method import Examples, Merged
 from quorate.learning.methods.feddf import FedDF
-from quorate.learning.training import accuracy, fit
-from quorate.schemas.base import Choice
+from quorate.learning.training import fit
+from quorate.plugin import Choice, Examples, Merged, Tensors
+from tests.support.product import accuracy, fingerprint, load
 from tests.support.toys import examples, experiment, setting
 
 OF = setting(experiment(seed=3), classes=4)

@@ -7,12 +7,10 @@ import torch
 from pydantic import ValidationError
 from torch.nn import functional
 
-from quorate.infra.plugins import load
+from quorate import ConfigError
 from quorate.learning.methods.fedins import FedIns, Pool
-from quorate.learning.readout import Cosine
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.messages import ALL
+from quorate.plugin import Choice, Cosine
+from tests.support.product import ALL, load
 from tests.support.toys import client, examples, experiment, setting
 
 OF = setting(experiment(seed=3), classes=4)

@@ -10,8 +10,8 @@ from torch import nn
 
 from quorate.learning.adapters._scaled_layers import widths
 from quorate.learning.methods.fedins import FedIns, TowerPool
-from quorate.learning.readout import Cosine
-from quorate.schemas.messages import ALL
+from quorate.plugin import Cosine
+from tests.support.product import ALL
 from tests.support.toys import client, setting
 
 OF = setting()

@@ -8,18 +8,14 @@ import pytest
 import torch
 from torch.nn import functional
 
-from quorate.compute.tensors import Tensors, fingerprint, pack, size
-from quorate.infra.plugins import load, names
-from quorate.learning.method import Client, Examples, State, Update
+from quorate import ConfigError, PluginError
+from quorate.compute.tensors import size
 from quorate.learning.methods.fedlalr import FIRST, SECOND, AmsGrad, FedLalr, largest_ratio
 from quorate.learning.pipeline import encode_update
-from quorate.learning.setting import Setting
 from quorate.orchestrator.aggregators.mean import Mean
 from quorate.orchestrator.engine.effects.update_checks import form_mismatch
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError, PluginError
-from quorate.schemas.messages import ALL
+from quorate.plugin import Choice, Client, Examples, Setting, State, Tensors, Update
+from tests.support.product import ALL, fingerprint, load, names, pack, plan
 from tests.support.small_runs import SYNC, small
 from tests.support.toys import client, examples, paint, setting
 

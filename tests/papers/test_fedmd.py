@@ -7,14 +7,12 @@ import numpy as np
 import pytest
 import torch
 
-from quorate.compute.tensors import fingerprint
-from quorate.infra.plugins import load
 from quorate.learning.local_steps import LocalSteps
-from quorate.learning.method import Merged, State
 from quorate.learning.methods.fedmd import FedMD
 from quorate.orchestrator.aggregators.mean import Mean
-from quorate.schemas.base import Choice
-from quorate.schemas.messages import ALL, Portion
+from quorate.plugin import Choice, Merged, State
+from quorate.schemas.messages import Portion
+from tests.support.product import ALL, fingerprint, load
 from tests.support.toys import client, examples, experiment, setting
 
 OF = setting(experiment(seed=3))

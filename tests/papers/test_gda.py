@@ -5,12 +5,10 @@ import pytest
 import torch
 from torch.nn import functional
 
-from quorate.learning.method import Client, Examples
 from quorate.learning.methods.gda import Gda
-from quorate.learning.setting import Setting
-from quorate.learning.training import accuracy
 from quorate.orchestrator.aggregators.mean import Mean
-from quorate.schemas.messages import ALL
+from quorate.plugin import Client, Examples, Setting
+from tests.support.product import ALL, accuracy
 from tests.support.toys import examples, setting
 
 

@@ -6,17 +6,15 @@ import sys
 import pytest
 import torch
 
-from quorate.compute.tensors import Tensors, fingerprint
-from quorate.infra.plugins import load
-from quorate.learning.method import State
+from quorate import ConfigError
 from quorate.learning.methods._clustering import by_silhouette
 from quorate.learning.methods._fedopt import RULES
 from quorate.learning.methods.licfl import FIRST, MOST_KEPT, Licfl
 from quorate.orchestrator.aggregators.mean import Mean
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.messages import ALL, VISITORS
+from quorate.plugin import Choice, State, Tensors
+from quorate.schemas.messages import VISITORS
 from tests.support.planted_rows import planted
+from tests.support.product import ALL, fingerprint, load
 
 MEAN = Mean(Mean.Params())
 

@@ -8,13 +8,11 @@ from sklearn.linear_model import LogisticRegression
 from torch.nn import functional
 
 from benchmarks.photos.labelling import pooled
-from quorate.compute.tensors import generator
 from quorate.learning.linear.losses import proximal_logits
-from quorate.learning.method import Client, Examples, added
-from quorate.learning.methods.logistic import Logistic
-from quorate.learning.training import accuracy
-from quorate.schemas.messages import ALL
+from quorate.learning.method import added
+from quorate.plugin import Client, Examples
 from tests.support import toys
+from tests.support.product import ALL, Logistic, accuracy, generator
 
 ONE = {"penalties": [0.3], "whitened_penalties": [], "priors": [0]}
 DIM, CLASSES = 48, 4

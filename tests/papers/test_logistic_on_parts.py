@@ -7,17 +7,16 @@ import torch
 from sklearn.linear_model import LogisticRegression
 from torch.nn import functional
 
-from quorate.compute.tensors import generator
 from quorate.data.encoding._statistics import UnitParts
 from quorate.learning.linear import own_model
 from quorate.learning.linear.admm import VARIANCE_FLOOR
 from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.learning.linear.own_model import fit_alone
 from quorate.learning.linear.visitors import visitors_model
-from quorate.learning.method import Client, Examples, added
-from quorate.learning.methods.logistic import Logistic
-from quorate.schemas.messages import ALL
+from quorate.learning.method import added
+from quorate.plugin import Client, Examples
 from tests.support import toys
+from tests.support.product import ALL, Logistic, generator
 
 DIM, STATISTICS, CLASSES = 16, (24,) * 4, 3
 WIDTHS = (DIM, *STATISTICS)

@@ -6,13 +6,11 @@ import pytest
 import torch
 from torch.nn import functional
 
-from quorate.compute.tensors import generator
 from quorate.learning.linear import folds, moments, stand_ins
-from quorate.learning.method import Client, Examples
 from quorate.learning.methods import logistic
-from quorate.learning.methods.logistic import Logistic
-from quorate.schemas.messages import ALL
+from quorate.plugin import Client, Examples
 from tests.support import toys
+from tests.support.product import ALL, Logistic, generator
 
 CLASSES, DIM, COUNT = 3, 16, 100
 ONE = {"penalties": [0.3], "whitened_penalties": [], "priors": [0.5]}

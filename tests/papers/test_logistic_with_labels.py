@@ -7,15 +7,14 @@ import torch
 from sklearn.linear_model import LogisticRegression
 from torch.nn import functional
 
-from quorate.compute.tensors import generator
 from quorate.learning.linear.losses import proximal_log_odds
 from quorate.learning.linear.own_model import fit_alone
-from quorate.learning.method import Client, Examples, added
-from quorate.learning.methods.logistic import Logistic
+from quorate.learning.method import added
 from quorate.learning.objectives import is_right, log_odds, loss
-from quorate.schemas.messages import ALL
+from quorate.plugin import Client, Examples
 from quorate.schemas.objective import UNKNOWN
 from tests.support import toys
+from tests.support.product import ALL, Logistic, generator
 
 LABELS, DIM = 3, 16
 ONE = {"penalties": [0.3], "whitened_penalties": [], "priors": [0]}

@@ -7,17 +7,12 @@ import pytest
 import torch
 from torch import nn
 
-from quorate.compute.tensors import fingerprint, generator
-from quorate.infra.plugins import load
+from quorate import ConfigError
 from quorate.learning.adapters import _image_tower
 from quorate.learning.adapters._image_tower import matrices
 from quorate.learning.adapters.gate import AttentionGate
-from quorate.learning.method import Method
-from quorate.learning.readout import Cosine
-from quorate.learning.setting import Setting
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.messages import ALL
+from quorate.plugin import Choice, Cosine, Method, Setting
+from tests.support.product import ALL, fingerprint, generator, load
 from tests.support.toys import TOY, client, examples, experiment, pictured, setting
 
 OF = setting(experiment(seed=3))

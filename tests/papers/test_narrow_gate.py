@@ -4,22 +4,19 @@ import pytest
 import torch
 from torch.nn import functional
 
+from quorate import ConfigError
 from quorate.api.functions import resolved
 from quorate.learning.linear.folds import next_fold
 from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.learning.linear.visitors import visitors_model
-from quorate.learning.method import INNER, Client, Examples, State
+from quorate.learning.method import INNER
 from quorate.learning.methods.fedclip import FedClip
-from quorate.learning.readout import Cosine
-from quorate.learning.setting import Setting
+from quorate.plugin import Client, Cosine, Examples, Setting, State
 from quorate.schemas.disclosure import disclosures
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Data
-from quorate.schemas.messages import ALL
-from quorate.schemas.policy import Policy
 from quorate.workers.governance import refusals
 from tests.support.messages import TASK
 from tests.support.policies import site_data
+from tests.support.product import ALL, Data, Policy
 
 DIM, INNER_WIDTHS, CLASSES = 16, (12, 12), 3
 NARROW = {"name": "fedclip", "params": {"preset": "narrow"}}

@@ -11,13 +11,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.infra.plugins import load
 from quorate.orchestrator.engine.core.facts import UpdateAccepted
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.selectors.oort import HIGHEST, Oort
-from quorate.schemas.base import Choice
-from quorate.schemas.messages import BlobRef, ClientResult
-from quorate.schemas.run_records import Accepted, OpenTask
+from quorate.plugin import Choice
+from quorate.schemas.run_records import Accepted
+from tests.support.product import BlobRef, ClientResult, OpenTask, load
 from tests.support.small_runs import small
 from tests.support.states import (
     applied,

@@ -7,9 +7,8 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
-from quorate.data.images import Images
-from quorate.infra.plugins import load
-from quorate.schemas.base import Choice
+from quorate.plugin import Choice, Images
+from tests.support.product import load
 
 Counts = NDArray[np.int64]
 """Images by client and class, int64 (clients, classes)."""

@@ -5,9 +5,8 @@ from dataclasses import replace
 import pytest
 import torch
 
-from quorate.infra.plugins import load
-from quorate.schemas.base import Choice
-from quorate.schemas.messages import ALL
+from quorate.plugin import Choice
+from tests.support.product import ALL, load
 from tests.support.toys import client, examples, setting
 
 

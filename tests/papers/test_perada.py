@@ -7,17 +7,14 @@ from typing import Any
 import pytest
 import torch
 
-from quorate.compute.tensors import Tensors, fingerprint
-from quorate.infra.plugins import load
 from quorate.learning.local_steps import LocalSteps
-from quorate.learning.method import Client, Examples, Merged
 from quorate.learning.methods._distillation import distil, divergence, mean_logits
 from quorate.learning.methods.perada import PerAda
-from quorate.learning.training import fit, local_update
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.base import Choice
-from quorate.schemas.messages import ALL, Portion
+from quorate.learning.training import fit
+from quorate.plugin import Choice, Client, Examples, Merged, Tensors, local_update
+from quorate.schemas.messages import Portion
 from tests.support.few_shapes import read_example
+from tests.support.product import ALL, fingerprint, load, plan
 from tests.support.toys import client, examples, experiment, setting
 
 OF = setting(experiment(seed=3))

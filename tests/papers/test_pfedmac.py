@@ -8,13 +8,12 @@ import pytest
 import torch
 from torch import nn
 
-from quorate.compute.tensors import Tensors, fingerprint, pack
+from quorate import ConfigError
 from quorate.learning.codecs.sparse import Sparse
-from quorate.learning.method import Client, Update
 from quorate.learning.methods.pfedmac import PFedMac, largest
 from quorate.orchestrator.aggregators.mean import Mean
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.messages import ALL
+from quorate.plugin import Client, Tensors, Update
+from tests.support.product import ALL, fingerprint, pack
 from tests.support.toys import client, setting
 
 

@@ -10,23 +10,19 @@ import pytest
 import torch
 from dp_accounting.pld import PLDAccountant
 
-from quorate.api.functions import read
-from quorate.compute.tensors import generator, norm
-from quorate.data.images import Images
-from quorate.data.splitting.owners import read_images
+from quorate import ConfigError
+from quorate.compute.tensors import norm
 from quorate.data.splitting.run_split import Splitter
 from quorate.data.train_test_split import with_independent_parts
-from quorate.infra import settings
-from quorate.learning.method import NOISE, Examples
+from quorate.learning.method import NOISE
 from quorate.learning.methods.clipped_logistic import ClippedLogistic
 from quorate.learning.privacy.units import clipped_sum
-from quorate.learning.training import accuracy
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.privacy.budget import Budget
-from quorate.schemas.errors import ConfigError, MaskRefused
-from quorate.schemas.messages import ALL
+from quorate.plugin import Examples, Images
+from quorate.schemas.errors import MaskRefused
 from quorate.schemas.privacy import Privacy, SecureAggregation
+from tests.support.product import ALL, accuracy, generator, plan, read, read_images, settings
 from tests.support.protected_round import Round
 from tests.support.toys import client, examples, experiment, setting
 

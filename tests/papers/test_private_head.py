@@ -7,20 +7,21 @@ import pytest
 import torch
 from torch.nn import functional
 
-from quorate.compute.tensors import flatten, generator, omit
-from quorate.learning.method import NOISE, SOLVER, Client, Examples, State, Sum
+from quorate.compute.tensors import flatten, omit
+from quorate.learning.method import NOISE, SOLVER, Sum
 from quorate.learning.methods.clipped_logistic import ClippedLogistic
 from quorate.learning.objectives import log_odds
 from quorate.learning.privacy.centring import ALONG, ONE, Centre
 from quorate.learning.privacy.evidence import Evidence
 from quorate.learning.privacy.private_head import LONGEST_STEP, first_solver, has_rare_class
 from quorate.learning.privacy.units import clipped_sum
-from quorate.learning.setting import Setting
+from quorate.plugin import Client, Examples, Setting, State
 from quorate.schemas.errors import Refused
 from quorate.schemas.objective import ABSENT, UNKNOWN
 from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores
 from quorate.workers.privacy.noisy_counts import ExactCounts
 from quorate.workers.scoring.owner_scores import Scored
+from tests.support.product import generator
 from tests.support.toys import experiment
 
 WIDTH, ROUNDS = 8, 20

@@ -7,14 +7,12 @@ import pytest
 import torch
 from torch.nn import functional
 
-from quorate.compute.tensors import fingerprint, generator
+from quorate import ConfigError
 from quorate.learning.adapters.prompt import Prompt, Prompted
 from quorate.learning.methods.promptfl import PromptFl
-from quorate.learning.readout import Cosine
-from quorate.learning.setting import Setting
 from quorate.models.tiny import Tiny
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.messages import ALL
+from quorate.plugin import Cosine, Setting
+from tests.support.product import ALL, fingerprint, generator
 from tests.support.toys import client, examples, experiment, setting
 
 

@@ -9,17 +9,14 @@ import torch
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.compute.tensors import Tensors, pack, unpack
+from quorate import ConfigError
 from quorate.learning.codecs.raw import Raw
-from quorate.learning.method import Client, Examples, State
 from quorate.learning.methods._moments import HIGH, LOW, moments
 from quorate.learning.methods.ridge import Ridge
 from quorate.learning.pipeline import Label, encode_update, open_update, write_update
-from quorate.learning.setting import Setting
 from quorate.orchestrator.aggregators.mean import Mean
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.messages import ALL
+from quorate.plugin import Client, Examples, Setting, State, Tensors
+from tests.support.product import ALL, pack, plan, unpack
 from tests.support.toys import examples, experiment, setting
 
 IMAGES = 60

@@ -8,13 +8,10 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.compute.tensors import Tensors
-from quorate.infra.plugins import load
-from quorate.learning.method import Update
-from quorate.learning.pipeline import Codec, encode_update, of_method
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import AggregationError, ConfigError
+from quorate import AggregationError, ConfigError
+from quorate.learning.pipeline import encode_update, of_method
+from quorate.plugin import Choice, Codec, Tensors, Update
+from tests.support.product import load, plan
 from tests.support.small_runs import SYNC, small
 from tests.support.toys import client, experiment, paint, setting
 

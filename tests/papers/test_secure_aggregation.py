@@ -8,14 +8,16 @@ import pytest
 import torch
 import urllib3
 
+from quorate import CodecError, SettingsError, StoreError
 from quorate.learning.privacy import fixed_point, masks
-from quorate.orchestrator.privacy.key_holder import FILE, KeyHolder
+from quorate.orchestrator.privacy.key_holder import FILE
 from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder, connect
 from quorate.orchestrator.privacy.key_holder_server import KeyHolderServer
 from quorate.orchestrator.privacy.masked_sum import sealed_seed, unmasked_sum
-from quorate.schemas.errors import CodecError, MaskRefused, SettingsError, StoreError, StoreUnavailable
+from quorate.schemas.errors import MaskRefused
 from quorate.schemas.privacy import MAX_SUMMANDS, Enrolment, MaskRequest, Terms
 from quorate.workers.privacy.protected_update import MASKED, SEALED
+from tests.support.product import KeyHolder, StoreUnavailable
 from tests.support.protected_round import QUIET, Round, random_update
 
 TERMS = Terms(run="r", length=2007, threshold=3)

@@ -5,12 +5,12 @@ from dataclasses import replace
 import pytest
 import torch
 
-from quorate.compute.tensors import generator
-from quorate.learning.method import NOISE, Examples
+from quorate.learning.method import NOISE
 from quorate.learning.methods.clipped_logistic import ClippedLogistic
 from quorate.learning.privacy.private_head import GRADIENT
 from quorate.learning.privacy.sum_lengths import excess
-from quorate.schemas.messages import ALL
+from quorate.plugin import Examples
+from tests.support.product import ALL, generator
 from tests.support.toys import client, examples, experiment, setting
 
 OF = setting(experiment(method={"name": "logistic"}, privacy={"epsilon": 8, "unit": "image"}, rounds={"versions": 8}))

@@ -6,17 +6,14 @@ from dataclasses import replace
 import pytest
 import torch
 
-from quorate.compute.tensors import Tensors, fingerprint, generator
 from quorate.learning.adapters.gate import AttentionGate
 from quorate.learning.layers import LowRankLinear, random_linear
-from quorate.learning.method import Client, Examples
 from quorate.learning.methods.tripleplay import TriplePlay, first_generator
 from quorate.learning.nf4 import BLOCK, LEVELS, Nf4Weight, dequantise, quantise
 from quorate.learning.rare_classes import rare_classes
-from quorate.learning.readout import Cosine
-from quorate.learning.setting import Setting
 from quorate.orchestrator.aggregators.mean import Mean
-from quorate.schemas.messages import ALL
+from quorate.plugin import Client, Cosine, Examples, Setting, Tensors
+from tests.support.product import ALL, fingerprint, generator
 from tests.support.toys import client, examples, experiment, setting
 
 LONG_TAIL = (100, 65, 42, 27, 18, 11, 7, 5, 3, 2)

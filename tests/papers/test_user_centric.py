@@ -7,13 +7,12 @@ from dataclasses import replace
 import pytest
 import torch
 
-from quorate.compute.tensors import Tensors, fingerprint, generator, norm
-from quorate.learning.method import Examples, State
+from quorate.compute.tensors import norm
 from quorate.learning.methods._clustering import by_silhouette
 from quorate.learning.methods.user_centric import MIXING, NOISE, UserCentric, mixing, stream_weights
-from quorate.learning.setting import Setting
 from quorate.orchestrator.aggregators.mean import Mean
-from quorate.schemas.messages import ALL
+from quorate.plugin import Examples, Setting, State, Tensors
+from tests.support.product import ALL, fingerprint, generator
 from tests.support.toys import client, setting
 
 

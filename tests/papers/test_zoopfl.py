@@ -8,13 +8,11 @@ import pytest
 import torch
 from torch.nn import functional
 
-from quorate.compute.tensors import fingerprint
 from quorate.learning.local_steps import LocalSteps
-from quorate.learning.method import Client, Examples, State, Update
 from quorate.learning.methods.zoopfl import ZooPFL, as_rows, coordinate_gradient, random_gradient
-from quorate.learning.readout import Cosine
-from quorate.learning.training import accuracy
-from quorate.schemas.messages import ALL, Portion
+from quorate.plugin import Client, Cosine, Examples, State, Update
+from quorate.schemas.messages import Portion
+from tests.support.product import ALL, accuracy, fingerprint
 from tests.support.toys import TOY, client, examples, experiment, pictured, setting
 
 OF = setting(experiment(seed=3))

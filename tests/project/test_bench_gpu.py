@@ -12,7 +12,7 @@ from benchmarks import page
 from benchmarks.gpu import Card, Rate, line, measure, section
 from benchmarks.machine import here
 from quorate import __version__
-from quorate.learning.training import Recipe
+from quorate.plugin import Recipe
 from scripts import bench_gpu
 from tests.support.simulated_gpu import CUDA, simulated_gpu
 from tests.support.toys import paint

@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from quorate.infra.settings import Settings
 from tests.support.isolation import isolate
+from tests.support.product import Settings
 from tests.support.run_budget import BUDGETS
 from tests.support.sources import ROOT
 from tests.support.sweeps import few

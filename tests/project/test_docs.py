@@ -11,23 +11,21 @@ import pytest
 import torch
 import yaml
 
-from quorate.cli.app import quorate
 from quorate.infra.formats.yaml_files import Document
-from quorate.infra.plugins import about, load, names, plugin_class
-from quorate.infra.settings import PREFIX, Settings
-from quorate.learning.method import Method, Update
+from quorate.infra.plugins import about, plugin_class
+from quorate.infra.settings import PREFIX
 from quorate.orchestrator.experiment import key_list, plugin_list
-from quorate.orchestrator.experiment.loader import parse_experiment, plan
+from quorate.orchestrator.experiment.loader import parse_experiment
 from quorate.orchestrator.experiment.parameters import parameters
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from quorate.schemas.base import Choice
+from quorate.plugin import Choice, Method, Update
 from quorate.schemas.experiment import SiteData
-from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import parse
 from scripts import experiment_page, name_lists, plugin_pages, reference_pages
 from tests.support import sources
 from tests.support.few_shapes import read_example
 from tests.support.objectives import FOR_CLASSES
+from tests.support.product import ALL, Settings, load, names, plan, quorate
 from tests.support.toys import client, setting
 
 ROOT = Path(__file__).parents[2]

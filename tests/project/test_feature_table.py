@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.schemas.errors import ConfigError
+from quorate import ConfigError
 from scripts import feature_table
 
 DOCS = Path(__file__).parents[2] / "docs"

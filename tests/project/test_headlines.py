@@ -9,8 +9,8 @@ from benchmarks.peers import measurement
 from benchmarks.photos import page, results
 from benchmarks.stragglers.page import rows as compared
 from benchmarks.stragglers.results import read
-from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.orchestrator.experiment.shipped import shipped_files
+from tests.support.product import read_experiment
 
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 WHOLE_RUNS = read(Path(stragglers.__file__).with_name("results.json"))

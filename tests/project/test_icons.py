@@ -8,12 +8,11 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from quorate import DataError
 from quorate.data.datasets import icons
-from quorate.data.splitting.owners import Owner, read_owners
+from quorate.data.splitting.owners import Owner
 from quorate.data.train_test_split import grouped
-from quorate.schemas.base import digest
-from quorate.schemas.errors import DataError
-from quorate.schemas.experiment import Data
+from tests.support.product import Data, digest, read_owners
 
 ROOT = Path(__file__).parents[2]
 

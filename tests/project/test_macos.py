@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
+from quorate import ConfigError
 from quorate.infra.clock import WallClock
 from quorate.infra.disk.files import read_whole
 from quorate.infra.formats.yaml_files import read_mapping
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.state_store.stream import FileStream
-from quorate.schemas.errors import ConfigError
 from quorate.use.predicting.group_names import TableGroups
 from tests.support.capabilities import needs_case
+from tests.support.product import FileBlobs
 from tests.support.simulated_mac.sitecustomize import with_paths
 
 

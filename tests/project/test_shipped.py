@@ -5,13 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from quorate.api.functions import read
+from quorate import ConfigError
 from quorate.api.starting_message import print_starting
 from quorate.orchestrator.experiment.defaults import with_defaults
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.shipped import as_text, shipped, shipped_files
-from quorate.schemas.errors import ConfigError
 from tests.support.few_shapes import read_example
+from tests.support.product import plan, read
 
 FOLDER = Path(__file__).resolve().parents[2] / "experiments"
 

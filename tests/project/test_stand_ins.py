@@ -6,13 +6,12 @@ from functools import cache
 import pytest
 import torch
 
-from quorate.compute.tensors import fingerprint, generator
 from quorate.data.encoding._statistics import UnitParts
 from quorate.learning.linear import stand_ins
-from quorate.learning.method import SOLVER, Client, Examples, State, added
-from quorate.learning.methods.logistic import Logistic
-from quorate.schemas.messages import ALL
+from quorate.learning.method import SOLVER, added
+from quorate.plugin import Client, Examples, State
 from tests.support import toys
+from tests.support.product import ALL, Logistic, fingerprint, generator
 
 DIM, STATISTICS, CLASSES = 16, (12, 12), 6
 CENTRES = 1.3 * torch.randn(CLASSES, DIM + sum(STATISTICS), generator=generator(0))

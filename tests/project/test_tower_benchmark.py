@@ -10,8 +10,8 @@ import torch
 from benchmarks.machine import here
 from benchmarks.tower import encoding, lora, parts, peers, precisions
 from benchmarks.tower.timing import QUORATE, Row
-from quorate.compute.tensors import generator
 from quorate.models.tiny import Tiny
+from tests.support.product import generator
 from tests.support.toys import paint
 
 

@@ -2,14 +2,11 @@
 
 import pytest
 
-from quorate.infra import settings
-from quorate.infra.runtime import connect
-from quorate.orchestrator.experiment.loader import plan
+from quorate import ConfigError
 from quorate.orchestrator.launching import run_names
 from quorate.orchestrator.service import submission
-from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import _used_names
-from quorate.schemas.errors import ConfigError
+from tests.support.product import Spool, connect, plan, settings
 from tests.support.toys import experiment
 
 

@@ -18,20 +18,16 @@ from PIL import Image
 from safetensors.torch import load_file
 
 import quorate
-from quorate.api.functions import read
+from quorate import ConfigError
 from quorate.data.class_names import PUBLISHED
-from quorate.data.encoding.features import Features
 from quorate.data.shapes import generator
 from quorate.discovery.show.new_experiment import DOWNLOAD
 from quorate.learning.setting import agree
 from quorate.models._inner_blocks import WithStatistics
 from quorate.models._recommended import REVISION
-from quorate.models.open_clip import OpenClip
-from quorate.orchestrator.experiment.loader import plan
 from quorate.reports._limits import IN_FLOAT32
-from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
-from quorate.schemas.messages import ALL
+from tests.support.product import ALL, Features, OpenClip, plan, read
 
 CLASSES = ("boat", "butterfly")
 TEXTS = ["a photo of a dog.", "Two  DOGS,\trunning!", "rolled-in_scale", "Größe 猫 🐈", "", "(x) a/b <c>", "word " * 90]

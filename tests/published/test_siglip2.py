@@ -15,9 +15,9 @@ import transformers
 from PIL import Image
 
 import quorate
+from quorate import ConfigError
 from quorate.data.shapes import generator
-from quorate.models.open_clip import OpenClip
-from quorate.schemas.errors import ConfigError
+from tests.support.product import OpenClip
 
 NAME = "google/siglip2-base-patch16-224"
 CLASSES = ("boat", "butterfly")

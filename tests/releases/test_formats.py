@@ -13,24 +13,21 @@ from typing import Any
 import click
 import pytest
 
-from quorate.cli.app import quorate
+from quorate import Evaluation, RetrievalEvaluation
 from quorate.cli.cache import Cache
 from quorate.infra.access.key_folder import KeyFolder
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.runtime import Runtime
 from quorate.infra.sites.status import SiteStatus
 from quorate.orchestrator.audit.auditor import AuditResult
 from quorate.orchestrator.launching import launcher
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.from_events.comparison import Comparison
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
-from quorate.schemas.report import Report
-from quorate.schemas.scores._scored import Evaluation, EvaluationAtSites
-from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
+from quorate.schemas.scores._scored import EvaluationAtSites
 from quorate.schemas.site_records import SentRecord
 from tests.support.format_runs import printed, runs
 from tests.support.formats import assert_recorded, assert_written_by, read_records, shape_of, shape_of_model
 from tests.support.labelling import draw, names
+from tests.support.product import FileBlobs, Report, Runtime, quorate
 from tests.support.site_federation import TOY, Federation
 
 __all__ = ["runs"]

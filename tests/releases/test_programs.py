@@ -7,11 +7,9 @@ import pytest
 import yaml
 
 from quorate.cli import app
-from quorate.infra import settings
-from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.monitoring import prometheus
-from quorate.schemas.experiment import Experiment
 from tests.support.embedded import run as run_here
+from tests.support.product import Experiment, plan, read_experiment, settings
 from tests.support.toys import paint
 
 OWN = "tests.releases.program"

@@ -4,8 +4,9 @@ import inspect
 
 import quorate
 from quorate import plugin
-from quorate.infra.plugins import names, plugin_class
+from quorate.infra.plugins import plugin_class
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
+from tests.support.product import names
 
 
 def test_every_public_name_has_a_docstring_for_the_reference():

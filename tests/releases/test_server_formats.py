@@ -15,10 +15,10 @@ import pytest
 import uvicorn
 from prometheus_client.parser import text_string_to_metric_families
 
-from quorate.cli.app import quorate
 from tests.stack.servers import eventually
 from tests.support.format_runs import runs
 from tests.support.formats import assert_recorded, shape_of
+from tests.support.product import quorate
 from tests.support.serving import HANGS_S, TOKEN, TOY, begin_upload, trained
 from tests.support.toys import ToyBackbone
 

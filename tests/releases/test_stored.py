@@ -13,9 +13,9 @@ import pytest
 from safetensors.torch import load_file, save_file
 
 from quorate.data.reading import class_folders as image_folders
-from quorate.schemas.report import Report
 from tests.support import embedded
 from tests.support.command_line import Quorate, cli
+from tests.support.product import Report
 from tests.support.stored_samples import restore_drawings, resume_until, unpack
 from tests.support.stranger import run_script
 from tests.support.toys import experiment, paint

@@ -5,19 +5,18 @@ from pathlib import Path
 import pytest
 import yaml
 
-from quorate.api.functions import read
 from quorate.orchestrator.run import stored_experiment
 from quorate.schemas.errors import ApprovalPending, Refused
-from quorate.schemas.experiment import Experiment, with_values
-from quorate.schemas.messages import ClientResult, Manifest
+from quorate.schemas.experiment import with_values
 from quorate.schemas.migrations.experiments import stored
 from quorate.schemas.privacy import Protection
 from quorate.schemas.scores.visitors import MixCounts
-from quorate.workers.governance.approvals import Approvals, as_agreed, experiment_hash
+from quorate.workers.governance.approvals import as_agreed, experiment_hash
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.site_file import read_site_file
 from tests.support.messages import DESCRIBE_TASK
 from tests.support.policies import unprotected
+from tests.support.product import Approvals, ClientResult, Experiment, Manifest, read
 from tests.support.stored_format_11 import SITES, open_sites
 
 HASHES = [

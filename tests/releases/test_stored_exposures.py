@@ -11,19 +11,15 @@ from pathlib import Path
 
 import pytest
 
-from quorate.api.functions import read
+from quorate import ConfigError
 from quorate.orchestrator.run import stored_experiment
-from quorate.orchestrator.storage import run_folder
-from quorate.schemas.causes import Stop
-from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import read_message
 from quorate.schemas.migrations import exposures, leftovers, sums
-from quorate.schemas.policy import Policy
-from quorate.schemas.run_records import Event
 from quorate.workers.governance.approvals import experiment_hash
 from tests.support.hospitals import Federation
 from tests.support.messages import TASK
 from tests.support.objectives import command
+from tests.support.product import Event, Policy, Stop, read, run_folder
 from tests.support.small_runs import events
 from tests.support.stored_samples import unpack
 

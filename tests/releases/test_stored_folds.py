@@ -18,8 +18,8 @@ import pytest
 from safetensors.torch import load_file
 
 import quorate
-from quorate.models.open_clip import OpenClip
 from tests.support.objectives import command
+from tests.support.product import OpenClip
 from tests.support.site_federation import TOY
 from tests.support.stored_samples import unpack
 

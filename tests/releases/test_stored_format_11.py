@@ -11,16 +11,13 @@ import yaml
 from safetensors.torch import load_file
 
 import quorate
-from quorate.api.functions import read
 from quorate.data.image_contents import KEY_LENGTH, content_of
 from quorate.orchestrator.run import continues, stored_experiment
-from quorate.orchestrator.storage.journal import read_journal
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.migrations.private_solvers import EARLIER_SOLVER
 from quorate.schemas.migrations.sums import MASKED_FOLDS
 from tests.support.labelling import rows_of
 from tests.support.objectives import command
+from tests.support.product import Evaluations, Experiment, read, read_journal
 from tests.support.stored_format_11 import (
     FILES,
     IMAGE,

@@ -10,7 +10,6 @@ import yaml
 from PIL import Image
 
 import quorate
-from quorate.api.functions import read
 from quorate.data.image_contents import KEY_LENGTH, content_of
 from quorate.data.image_list_cache import ImageListCache
 from quorate.data.thumbnails import Thumbnails
@@ -18,6 +17,7 @@ from quorate.orchestrator.run import stored_experiment
 from tests.support.hospitals import SITES
 from tests.support.labelling import rows_of
 from tests.support.objectives import command
+from tests.support.product import read
 from tests.support.stored_format_11 import assert_answers, assert_says, fail_if_paused, spent
 from tests.support.stored_format_12 import FILES, IMAGE, SAMPLE, open_simulations, open_sites
 from tests.support.stored_samples import open_sample

@@ -15,7 +15,7 @@ from click.testing import CliRunner
 from safetensors.torch import load_file
 
 import quorate
-from quorate.cli.app import quorate as program
+from tests.support.product import quorate as program
 from tests.support.stored_samples import unpack
 
 WHOSE = {"owners": {}, "visitors": {"group": "visitors"}, "north": {"client": "north-0"}}

@@ -19,11 +19,8 @@ import torch
 from safetensors.torch import load_file
 
 import quorate
-from quorate.data.encoding.features import Features
-from quorate.models.open_clip import OpenClip
-from quorate.orchestrator.storage.journal import read_journal
-from quorate.schemas.from_events.evaluations import Evaluations
 from tests.support.objectives import command
+from tests.support.product import Evaluations, Features, OpenClip, read_journal
 from tests.support.stored_samples import unpack
 
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from quorate.infra.access.keyring import read_keyring
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.privacy import MaskRequest
+from tests.support.product import KeyHolder
 
 SAMPLE = json.loads(Path(__file__).with_name("keys_of_0_3.json").read_text(encoding="utf-8"))
 

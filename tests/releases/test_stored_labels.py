@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.discovery.reading import Choices
-from quorate.schemas.errors import DataError
+from quorate import DataError
 from tests.support.labelling import answer, opened, rows_of, save
+from tests.support.product import Choices
 
 ARCHIVE = Path("archive")
 TABLE = ARCHIVE / "labels.csv"

@@ -4,16 +4,14 @@ import json
 
 import pytest
 
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.storage import kept_versions
 from quorate.reports.timeline import TimelineBuilder
-from quorate.schemas.causes import Stop
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.errors import CannotResume
 from quorate.schemas.migrations import sums
 from quorate.schemas.privacy import SPLIT_NUMBERS
-from quorate.workers.governance.kept_results import KeptResults
 from tests.support.objectives import command
+from tests.support.product import KeptResults, KeyHolder, Stop
 from tests.support.small_runs import events
 from tests.support.stored_masked_runs import RUNS, RUNS_OF_0_38, open_masked_run
 

@@ -23,12 +23,13 @@ from typing import Any
 import pytest
 from PIL import Image
 
-from quorate.data.images import NO_CLASS, Images
-from quorate.data.splitting.owners import owners_of, read_images
-from quorate.schemas.errors import DataError
-from quorate.schemas.experiment import Data
+from quorate import DataError
+from quorate.data.images import NO_CLASS
+from quorate.data.splitting.owners import owners_of
+from quorate.plugin import Images
 from quorate.schemas.migrations.readings import lenient
 from tests.support.capabilities import needs_case, needs_raw_names
+from tests.support.product import Data, read_images
 
 RECORD = Path(__file__).with_name("readings_of_0_17.jsonl.xz")
 TOP = "<top>"

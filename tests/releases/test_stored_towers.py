@@ -14,8 +14,8 @@ import pytest
 from safetensors.torch import load_file
 
 import quorate
-from quorate.orchestrator.experiment.loader import read_experiment
 from tests.support.objectives import command
+from tests.support.product import read_experiment
 from tests.support.stored_samples import unpack
 
 AT_SITES = ("data=null", "sites=[north, south]")

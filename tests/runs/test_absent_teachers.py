@@ -5,12 +5,12 @@ import json
 import pytest
 import torch
 
-from quorate.compute.tensors import fingerprint
 from quorate.learning.methods.feddf import FedDF
 from quorate.learning.methods.fedmd import FedMD
 from quorate.learning.methods.perada import PerAda
 from quorate.learning.methods.zoopfl import ZooPFL
 from tests.support.embedded import run
+from tests.support.product import fingerprint
 from tests.support.small_runs import events, small
 from tests.support.toys import paint
 

@@ -7,14 +7,11 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.plugins import load
 from quorate.learning.pipeline import open_update
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.base import Choice
-from quorate.schemas.messages import ALL
+from quorate.plugin import Choice
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run, stopped
+from tests.support.product import ALL, Commits, FileBlobs, load
 from tests.support.small_runs import SLOW, SYNC, events, small
 from tests.support.sweeps import Sweep
 from tests.support.toys import paint

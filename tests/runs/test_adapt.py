@@ -13,8 +13,8 @@ import torch
 from PIL import Image
 
 import quorate
+from quorate import ConfigError, DataError
 from quorate.infra.terminal.status_line import Status
-from quorate.schemas.errors import ConfigError, DataError
 from quorate.use.adapting import adaptation
 from quorate.use.export._self_check import _take_copied_modules
 from tests.support.mini_clip import save_with_inner_blocks

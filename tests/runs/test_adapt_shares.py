@@ -9,7 +9,7 @@ import pytest
 from PIL import Image
 
 import quorate
-from quorate.schemas.errors import ConfigError
+from quorate import ConfigError
 from quorate.use.adapting.shares import class_shares
 from tests.support.site_federation import command
 

@@ -2,8 +2,8 @@
 
 import re
 
-from quorate.orchestrator.storage import run_folder
 from tests.support import embedded
+from tests.support.product import run_folder
 from tests.support.sources import ROOT
 from tests.support.toys import experiment, paint
 

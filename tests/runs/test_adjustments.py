@@ -6,11 +6,12 @@ from pathlib import Path
 import pytest
 import yaml
 
+from quorate import ConfigError
 from quorate.api import functions
-from quorate.orchestrator.service.spool import Service, Spool
-from quorate.schemas.errors import ConfigError
+from quorate.orchestrator.service.spool import Service
 from tests.support.command_line import cli, file, images, quorate
 from tests.support.hospitals import Federation, federated, painted
+from tests.support.product import Spool
 from tests.support.terminal import in_terminal
 
 __all__ = ["cli", "file", "images", "quorate"]

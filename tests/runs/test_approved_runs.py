@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.workers.governance.approvals import Approvals
+from tests.support.product import Approvals
 from tests.support.site_federation import Federation, command, ledger_of
 
 PRIVATE = {"method": {"name": "clipped_logistic"}, "privacy": {"epsilon": 8}}

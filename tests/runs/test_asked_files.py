@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from quorate.cli.app import quorate as cli
 from tests.support import fork_server
+from tests.support.product import quorate as cli
 from tests.support.site_images import write_site_images
 
 OLD = b"of an earlier call"

@@ -10,16 +10,11 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from quorate.cli.app import quorate
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.audit import auditor as audits
 from quorate.orchestrator.audit.auditor import audit, audit_folder
-from quorate.orchestrator.storage import keys, run_folder
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.base import canonical
-from quorate.schemas.report import Report
-from quorate.schemas.run_records import Commit, Event, LedgerEntry
+from quorate.schemas.run_records import Commit, LedgerEntry
 from tests.support.embedded import run
+from tests.support.product import Commits, Event, FileBlobs, Report, canonical, keys, quorate, run_folder
 from tests.support.small_runs import SLOW, small
 from tests.support.toys import paint
 

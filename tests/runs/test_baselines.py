@@ -6,17 +6,13 @@ from statistics import fmean
 import pytest
 import torch
 
-from quorate.compute.tensors import fingerprint
-from quorate.data.encoding.features import Features
-from quorate.data.splitting.owners import Owner, read_owners
-from quorate.learning.method import Client, Examples
+from quorate.data.splitting.owners import Owner
 from quorate.learning.methods.fedavg import FedAvg
 from quorate.learning.setting import agree
-from quorate.orchestrator.experiment.loader import read_experiment
+from quorate.plugin import Client, Examples
 from quorate.schemas import experiment as schema
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import ALL
 from tests.support.embedded import run
+from tests.support.product import ALL, Experiment, Features, fingerprint, read_experiment, read_owners
 from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import ToyBackbone, experiment, paint
 

@@ -19,12 +19,11 @@ from benchmarks.claims import CLAIMS
 from benchmarks.machine import here
 from benchmarks.stragglers import results as sites
 from benchmarks.studies import ca2fl, cvlc
-from quorate.compute.tensors import generator
 from quorate.learning.adapters.gate import AttentionGate
-from quorate.learning.method import Examples
 from quorate.learning.training import fit
 from quorate.models.tiny import Tiny
-from quorate.schemas.messages import ALL
+from quorate.plugin import Examples
+from tests.support.product import ALL, generator
 from tests.support.toys import ToyBackbone
 
 

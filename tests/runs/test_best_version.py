@@ -8,16 +8,14 @@ from click.testing import CliRunner
 from torch import nn
 
 import quorate
-from quorate.cli.app import quorate as cli
-from quorate.learning.method import Method, Update
-from quorate.learning.readout import Cosine
+from quorate import ConfigError
 from quorate.orchestrator.engine.core import validation
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import run_folder
-from quorate.schemas.errors import ConfigError
+from quorate.plugin import Cosine, Method, Update
 from quorate.schemas.run_records import Candidate, Validation
 from tests.support.crashes import counted_run, facts, places, resumed
 from tests.support.embedded import run
+from tests.support.product import plan, run_folder
+from tests.support.product import quorate as cli
 from tests.support.small_runs import SLOW, SYNC, small
 from tests.support.toys import paint
 

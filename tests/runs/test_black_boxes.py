@@ -15,14 +15,11 @@ import pytest
 import torch
 
 import quorate
-from quorate.infra.plugins import load
+from quorate import ConfigError
 from quorate.learning.methods._black_box import BlackBox, Querying, black_box
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Data
-from quorate.workers.execution.site import Site
-from quorate.workers.governance.ledger import Ledger
+from quorate.plugin import Choice
 from tests.support.policies import site_data
+from tests.support.product import Data, Ledger, Site, load
 from tests.support.toys import paint, setting
 from tests.support.worker_bench import Bench
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.api.functions import read
 from quorate.learning.noisy_opening import NoisyOpening
 from tests.support.hospitals import BACKBONE, JOINT_ONLY, SITES, Federation
+from tests.support.product import read
 from tests.support.toys import paint
 
 

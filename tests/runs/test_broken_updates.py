@@ -4,11 +4,11 @@ import contextlib
 
 import pytest
 
-from quorate.api.functions import read
 from quorate.workers.privacy.protected_update import Protect
 from tests.support.crashes import NEVER, places
 from tests.support.embedded import Fuse, Killed
 from tests.support.hospitals import BACKBONE, SITES, Federation
+from tests.support.product import read
 from tests.support.toys import paint
 
 

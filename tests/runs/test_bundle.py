@@ -15,19 +15,16 @@ import pytest
 import torch
 from PIL import Image
 
-from quorate.cli.app import quorate
-from quorate.data.splitting.owners import read_owners
-from quorate.learning.inference.adapter_file import read_adapter
+from quorate import ConfigError
 from quorate.models import _export
 from quorate.orchestrator.experiment import starting_model
-from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.run_folder import read_report
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
-from quorate.use.export import bundle, model_card
+from quorate.plugin import Choice
+from quorate.use.export import bundle
 from tests.support import embedded, exporting
 from tests.support.dicom_files import dicom
 from tests.support.odd_images import picture, png, saved, tiff
+from tests.support.product import model_card, quorate, read_adapter, read_owners, run_folder
 from tests.support.stranger import run_script
 from tests.support.toys import experiment, paint
 

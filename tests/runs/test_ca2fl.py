@@ -8,18 +8,13 @@ from typing import Any
 import pytest
 import torch
 
-from quorate.compute.tensors import Tensors, unpack
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.plugins import load
 from quorate.learning.orchestrator_plugins import kept_by
 from quorate.learning.pipeline import open_update
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import ALL
+from quorate.plugin import Choice, Tensors
 from quorate.schemas.run_records import Commit
 from tests.support.crashes import assert_survives_crashes, operations
 from tests.support.embedded import Fuse, Killed, run, stopped
+from tests.support.product import ALL, Commits, Experiment, FileBlobs, load, unpack
 from tests.support.small_runs import SLOW, SYNC, small
 from tests.support.sweeps import Sweep
 from tests.support.toys import paint

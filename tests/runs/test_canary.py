@@ -17,16 +17,14 @@ import torch
 from dp_accounting import get_sigma_gaussian
 from PIL import Image
 
-from quorate.api.functions import read
-from quorate.compute.tensors import Tensors, omit, unpack
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.learning.method import NOISE, State
+from quorate.compute.tensors import omit
+from quorate.learning.method import NOISE
 from quorate.learning.pipeline import read_label
 from quorate.learning.privacy import noise
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.messages import ALL
+from quorate.plugin import State, Tensors
 from tests.support.hospitals import BACKBONE, Federation
 from tests.support.masked_sites import enrolment
+from tests.support.product import ALL, FileBlobs, plan, read, unpack
 from tests.support.toys import COLOURS, paint
 
 CANARIES, IMAGES_EACH, REPEATS, VERSIONS = 60, 3, 3, 5

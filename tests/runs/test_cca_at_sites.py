@@ -9,18 +9,15 @@ import torch
 from safetensors.torch import load_file
 
 import quorate
-from quorate.api.functions import read
+from quorate import ConfigError
 from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.infra.terminal.formatting import percent
 from quorate.learning.linear import cca
 from quorate.learning.methods.cca import GAINS, TRAIN, VAL, Cca
-from quorate.orchestrator.experiment.loader import plan
-from quorate.reports import run_document
-from quorate.schemas.causes import Stop
-from quorate.schemas.errors import ConfigError
 from tests.support.four_sites import FOUR
 from tests.support.hospitals import JOINT_ONLY, Federation, Trouble
 from tests.support.objectives import command
+from tests.support.product import Stop, plan, read, run_document
 from tests.support.scenes import draw_scenes
 from tests.support.sum_observer import Observer
 

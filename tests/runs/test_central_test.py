@@ -11,16 +11,14 @@ from click.testing import CliRunner
 from PIL import Image
 
 import quorate
-from quorate.cli.app import quorate as cli
 from quorate.data.label_matrix import label_matrix
-from quorate.data.splitting.owners import read_images
 from quorate.data.splitting.run_split import Splitter
-from quorate.orchestrator.experiment.loader import read_experiment
-from quorate.schemas.experiment import Data
 from quorate.schemas.objective import UNKNOWN
 from quorate.workers.execution.site import read_site
 from tests.support.layouts import photos
 from tests.support.objectives import command
+from tests.support.product import Data, read_experiment, read_images
+from tests.support.product import quorate as cli
 from tests.support.scenes import draw_scenes
 from tests.support.small_runs import JOINT_ONLY
 

@@ -4,17 +4,15 @@ import pytest
 import torch
 
 import quorate
+from quorate import ConfigError
 from quorate.data.encoding._statistics import image_features
-from quorate.data.encoding.features import Features
 from quorate.data.encoding.half_features import HalfFeatures
-from quorate.infra.plugins import load
 from quorate.learning.active.choice import MOST_SCORED
 from quorate.learning.inference.classifier import Classifier
-from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
+from quorate.plugin import Choice
 from quorate.use.labelling.joint_model import MOST_ENCODED, JointModel, check_model
 from tests.support.mini_clip import save_with_inner_blocks
+from tests.support.product import Features, Wanted, load
 from tests.support.serving import TOY, run, trained  # noqa: F401
 from tests.support.toys import paint
 

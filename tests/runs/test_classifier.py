@@ -10,16 +10,14 @@ import numpy as np
 import pytest
 import torch
 
-from quorate.compute.tensors import Tensors, fingerprint, metadata, pack, unpack
-from quorate.data.splitting.owners import read_owners
+from quorate import ConfigError, PluginError
+from quorate.compute.tensors import metadata
 from quorate.learning.inference import classifier as module
-from quorate.learning.inference.adapter_file import LARGEST, of_group, read_adapter
+from quorate.learning.inference.adapter_file import LARGEST, of_group
 from quorate.learning.inference.classifier import Probabilities, Unreadable, classifier
-from quorate.orchestrator.storage import run_folder
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError, PluginError
-from quorate.schemas.experiment import Data
+from quorate.plugin import Choice, Tensors
 from tests.support import embedded
+from tests.support.product import Data, fingerprint, pack, read_adapter, read_owners, run_folder, unpack
 from tests.support.toys import experiment, paint
 
 TOY = ("tests.support.toys:ToyBackbone",)

@@ -8,18 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.state_store.state import FileState
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import lease, outages, run_folder
-from quorate.orchestrator.storage.commits import KEEP_EVERY, Commits
-from quorate.schemas.errors import BlobError, BlobUnavailable
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.run_records import Event
+from quorate import BlobError
+from quorate.orchestrator.storage import lease, outages
+from quorate.orchestrator.storage.commits import KEEP_EVERY
 from tests.support.crashes import counted_run, facts
 from tests.support.embedded import Fuse, Killed, ignore, run, runtime
 from tests.support.hand_loop import HandLoop
+from tests.support.product import BlobUnavailable, Commits, Event, Experiment, FileBlobs, FileState, plan, run_folder
+from tests.support.product import run as runs
 from tests.support.small_runs import FEDBUFF, SLOW, small
 from tests.support.stage import Stage
 from tests.support.toys import paint

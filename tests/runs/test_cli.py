@@ -14,9 +14,8 @@ from quorate import __version__
 from quorate.compute.tensors import metadata
 from quorate.schemas.from_events.comparison import Comparison
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
-from quorate.schemas.report import Report
-from quorate.schemas.run_records import Event
 from tests.support.command_line import Quorate, assert_mistake, clean_environment, cli, file, images, quorate
+from tests.support.product import Event, Report
 
 __all__ = ["cli", "file", "images", "quorate"]
 

@@ -9,15 +9,13 @@ import numpy as np
 import pytest
 
 import quorate
-from quorate.cli.app import quorate as command
-from quorate.compute.tensors import unpack
-from quorate.orchestrator.experiment.loader import plan
+from quorate import ConfigError
 from quorate.orchestrator.run import execute
-from quorate.orchestrator.storage import run_folder
-from quorate.schemas.errors import ConfigError
-from quorate.workers.execution.site import Site, read_site
+from quorate.workers.execution.site import read_site
 from quorate.workers.execution.worker import Worker
 from tests.support.embedded import ignore, runtime
+from tests.support.product import Site, plan, run_folder, unpack
+from tests.support.product import quorate as command
 from tests.support.toys import experiment, paint
 
 TOY = "tests.support.toys:ToyBackbone"

@@ -8,12 +8,10 @@ import pytest
 
 from quorate.infra.clock import VirtualClock, WallClock
 from quorate.infra.state_store.stream import FileStream
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import run_folder
-from quorate.schemas.experiment import Experiment
 from tests.support.crashes import NEVER
 from tests.support.embedded import Fuse, Killed, ignore, runtime
+from tests.support.product import Experiment, plan, run_folder
+from tests.support.product import run as runs
 from tests.support.small_runs import SYNC, small
 from tests.support.sweeps import Sweep
 from tests.support.toys import paint

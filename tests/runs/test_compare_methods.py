@@ -11,17 +11,15 @@ import yaml
 from PIL import Image
 
 import quorate
-from quorate.infra import settings
+from quorate import ConfigError
 from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.experiment.preflight import read_owners
 from quorate.orchestrator.launching import launcher
-from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports.comparison_files import FILES
 from quorate.reports.html.comparison_page import curves_of
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.totals import Totals
 from tests.support.api_experiments import TOY
+from tests.support.product import Experiment, read_journal, settings
 from tests.support.scenes import draw_scenes, scenes_experiment
 from tests.support.site_federation import command
 from tests.support.toys import paint

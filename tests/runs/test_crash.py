@@ -4,10 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.report import Report
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import Fuse, Killed, run
+from tests.support.product import Experiment, Report
 from tests.support.small_runs import MODES, in_mode, small
 from tests.support.sweeps import Sweep
 from tests.support.toys import paint

@@ -8,17 +8,18 @@ import pytest
 from PIL import Image
 
 import quorate
+from quorate import ConfigError
 from quorate.data.splitting.run_split import SiteRecords
 from quorate.infra.formats.yaml_files import Document
-from quorate.orchestrator.experiment.loader import parse_experiment, plan
-from quorate.orchestrator.storage.model_lookup import Wanted, in_store
-from quorate.schemas.errors import ConfigError
-from quorate.workers.governance.approvals import Approvals, as_agreed, experiment_hash
+from quorate.orchestrator.experiment.loader import parse_experiment
+from quorate.orchestrator.storage.model_lookup import in_store
+from quorate.workers.governance.approvals import as_agreed, experiment_hash
 from quorate.workers.scoring import alone
 from tests.support import late_site
 from tests.support.crashes import assert_survives_crashes
 from tests.support.objectives import command
 from tests.support.policies import site_data
+from tests.support.product import Approvals, Wanted, plan
 from tests.support.site_federation import TOY, Federation, ledger_of
 from tests.support.small_runs import JOINT_ONLY, QUORUM, SLOW, small
 from tests.support.toys import experiment, paint

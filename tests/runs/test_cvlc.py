@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from quorate.schemas.experiment import Experiment
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run
+from tests.support.product import Experiment
 from tests.support.small_runs import QUORUM, SLOW, SYNC, events, small
 from tests.support.sweeps import Sweep
 from tests.support.toys import paint

@@ -7,13 +7,12 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
-from quorate.infra.local.free_ports import free_port
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring.prometheus import COUNTERS, GAUGES, HISTOGRAMS, Metrics, serve
 from tests.support import dashboard
 from tests.support.dashboard import ROOT, metrics, queries
 from tests.support.embedded import runtime
+from tests.support.product import free_port, plan
+from tests.support.product import run as runs
 from tests.support.small_runs import QUORUM, SLOW, small
 from tests.support.toys import paint
 

@@ -18,11 +18,11 @@ from torchvision import transforms
 from torchvision.datasets import ImageFolder
 
 import quorate
+from quorate import ConfigError, DataError
 from quorate.api.dataset_classes import ClassNames
 from quorate.api.dataset_copy import copy_datasets, copy_test
 from quorate.api.image_inputs import encoded
 from quorate.pixels.decoding import ORIENTATION
-from quorate.schemas.errors import ConfigError, DataError
 from tests.support.api_experiments import TOY
 
 # timm leaves the files of its datasets open.

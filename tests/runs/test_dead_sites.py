@@ -4,14 +4,12 @@ from math import inf
 
 import pytest
 
-from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.engine.core.site_status import GONE_S, RETURN_S, RETURN_SHARE
-from quorate.schemas.causes import Stop
-from quorate.schemas.run_records import OpenTask
 from quorate.workers.execution.site import CLAIM_S
 from tests.support.four_sites import NARROW, four, images, joint
 from tests.support.hospitals import Trouble, assert_sites_survive_crashes
 from tests.support.observing import observe, state_at_sites
+from tests.support.product import FileState, OpenTask, Stop
 from tests.support.small_runs import events
 from tests.support.states import set_site
 

@@ -8,13 +8,12 @@ import yaml
 from click.testing import CliRunner
 
 import quorate
-from quorate.api.functions import read
-from quorate.cli.app import quorate as program
+from quorate import ConfigError
 from quorate.orchestrator.experiment import starting_model
-from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.schemas.errors import ConfigError
 from quorate.use.scoring.at_sites import experiment_for
 from tests.support.hospitals import BACKBONE, SITES, Federation
+from tests.support.product import Wanted, read
+from tests.support.product import quorate as program
 from tests.support.toys import paint
 
 IMAGES = "drawn/photo"

@@ -11,15 +11,12 @@ import pytest
 from safetensors.torch import load_file
 
 from quorate.infra.local.own_servers import OwnServers
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.site_access import write_environment
-from quorate.infra.state_store.state import FileState
-from quorate.orchestrator.service.spool import Ending, Spool, Submission
-from quorate.orchestrator.storage import _deletion, _used_names, run_folder
+from quorate.orchestrator.service.spool import Ending, Submission
+from quorate.orchestrator.storage import _deletion, _used_names
 from quorate.orchestrator.storage.snapshots import StoredRun
-from quorate.schemas.experiment import Experiment
 from quorate.workers.governance import _run_files
-from quorate.workers.governance.ledger import Ledger
+from tests.support.product import Experiment, FileBlobs, FileState, Ledger, Spool, run_folder
 from tests.support.site_federation import Federation, command
 
 RUNS = ("jan", "jan-2", "jan.b")

@@ -10,19 +10,15 @@ import torch
 import yaml
 
 import quorate
-from quorate.compute.tensors import unpack
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.learning.inference.adapter_file import read_adapter
+from quorate import ConfigError
 from quorate.orchestrator.audit.auditor import audit_folder
 from quorate.orchestrator.storage import kept_versions
-from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import read_split
 from quorate.orchestrator.storage.snapshots import StoredRun
-from quorate.schemas.errors import ConfigError
-from quorate.workers.governance.kept_results import KeptResults
 from tests.support import stored_format_11
 from tests.support.hospitals import BACKBONE, SITES, Federation, Trouble, federated, painted
 from tests.support.objectives import command
+from tests.support.product import Commits, FileBlobs, KeptResults, read_adapter, unpack
 from tests.support.toys import paint
 
 OLD = "plain-logistic-finished"

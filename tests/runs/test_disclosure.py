@@ -13,29 +13,37 @@ from click.testing import CliRunner
 from pydantic import BaseModel
 
 import quorate
-from quorate.cli.app import quorate as command
-from quorate.infra.plugins import load, names
-from quorate.infra.state_store.state import FileState, claim_name
+from quorate.infra.state_store.state import claim_name
 from quorate.learning.pipeline import Label
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.privacy.budget import Budget
+from quorate.plugin import Choice
 from quorate.schemas.activity import Activity
-from quorate.schemas.base import Choice
 from quorate.schemas.disclosure import AT_NOISE, DISCLOSURES, POOL_ONLY, TRAINING, Kind, disclosures, markdown_table
-from quorate.schemas.experiment import Data
-from quorate.schemas.messages import ALL, ClientSlot, Description, Manifest, TaskFailure
+from quorate.schemas.messages import ClientSlot, TaskFailure
 from quorate.schemas.privacy import Privacy
 from quorate.schemas.scores._paired import Asked
-from quorate.use.export import model_card
 from quorate.workers.celery_worker import default_node
 from quorate.workers.execution.failures import public_message
 from quorate.workers.execution.private_state import PrivateFiles
-from quorate.workers.execution.site import Claim, Site, claimed, site_secret
-from quorate.workers.governance.kept_results import KeptResults
+from quorate.workers.execution.site import Claim, claimed, site_secret
 from tests.support.card_data import DESCRIBED, SPLIT, event, told
 from tests.support.late_site import go
 from tests.support.policies import site_data
+from tests.support.product import (
+    ALL,
+    Data,
+    Description,
+    FileState,
+    KeptResults,
+    Manifest,
+    Site,
+    load,
+    model_card,
+    names,
+    plan,
+)
+from tests.support.product import quorate as command
 from tests.support.toys import client, experiment, paint, setting
 from tests.support.worker_bench import Bench
 

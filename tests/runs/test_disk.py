@@ -7,13 +7,12 @@ from pathlib import Path
 import pytest
 import structlog
 
+from quorate import BlobError, QuorateError, StoreError
 from quorate.infra.clock import VirtualClock
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.state_store.state import FileState
 from quorate.infra.state_store.stream import START, FileStream
-from quorate.schemas.errors import BlobError, QuorateError, StoreError
 from tests.support.crashes import facts
 from tests.support.embedded import run
+from tests.support.product import FileBlobs, FileState
 from tests.support.small_runs import SYNC, small
 from tests.support.toys import paint
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 import quorate
+from quorate import ConfigError
 from quorate.reports.attachments import attached_to
-from quorate.schemas.errors import ConfigError
 from tests.support.site_federation import command
 from tests.support.toys import paint
 

@@ -14,14 +14,11 @@ import torch
 from PIL import Image
 
 import quorate
-from quorate.api.functions import read
-from quorate.data.splitting.owners import read_owners
-from quorate.learning.inference.adapter_file import read_adapter
-from quorate.learning.methods.logistic import Logistic
-from quorate.schemas.errors import ConfigError
+from quorate import ConfigError
 from quorate.use.export._self_check import _take_copied_modules
 from quorate.workers.scoring._certifying import certifying_places, choosing_places
 from tests.support.export_formats import assert_export_as_recorded
+from tests.support.product import Logistic, read, read_adapter, read_owners
 from tests.support.site_federation import TOY, Federation, command
 from tests.support.small_runs import JOINT_ONLY
 

@@ -7,15 +7,15 @@ import pytest
 import torch
 
 import quorate
-from quorate.learning.inference.adapter_file import of_group, read_adapter, serialise
+from quorate.learning.inference.adapter_file import of_group, serialise
 from quorate.orchestrator.engine.effects.continuation import Continuation
-from quorate.orchestrator.storage import run_folder
 from quorate.schemas.scores.class_changes import AS_TRAINED, EarlierFacts
 from quorate.workers.scoring import earlier_model
 from tests.support import embedded
 from tests.support.api_experiments import TOY, asked
 from tests.support.findings import FINDINGS, write_table
 from tests.support.mini_clip import save_with_inner_blocks
+from tests.support.product import read_adapter, run_folder
 from tests.support.site_federation import Federation
 from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import experiment, paint

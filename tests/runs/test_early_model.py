@@ -6,25 +6,21 @@ from pathlib import Path
 import pytest
 import yaml
 
+from quorate import ConfigError
 from quorate.orchestrator.experiment.starting_model import lasting_file
 from quorate.orchestrator.outcome import pace as paces
 from quorate.orchestrator.outcome.summary import build_report
-from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.storage.journal import read_journal
-from quorate.orchestrator.storage.model_lookup import Wanted, find_model
+from quorate.orchestrator.storage.model_lookup import find_model
 from quorate.orchestrator.storage.snapshots import last_event
-from quorate.reports import run_document
 from quorate.reports.html.data import page_data
 from quorate.reports.run_catalog import saved_timeline
 from quorate.schemas.early_model import EarlyModel
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.withdrawals import state_line
-from quorate.use.export import model_card
 from quorate.use.result_lookup import find_result
 from quorate.workers.governance import run_states
 from quorate.workers.governance._run_files import has_seen_end
-from quorate.workers.governance.kept_results import KEPT_VERSIONS, KeptResults
+from quorate.workers.governance.kept_results import KEPT_VERSIONS
+from tests.support.product import Evaluations, KeptResults, Wanted, model_card, read_journal, run_document, run_folder
 from tests.support.site_federation import command
 from tests.support.slow_encoder import ENCODING_S, SLOW_BACKBONE, as_written, images, with_slow_south
 

@@ -15,16 +15,13 @@ from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.engine.effects import encoding
 from quorate.orchestrator.engine.effects.encoding import SOON_S
 from quorate.orchestrator.engine.loop import Loop
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.activity import Activity
-from quorate.schemas.causes import Stop
 from quorate.schemas.decisions import Sent
-from quorate.schemas.messages import Manifest
-from quorate.schemas.run_records import OpenTask
 from tests.support.embedded import Killed
 from tests.support.four_sites import FOUR, NARROW
 from tests.support.hospitals import REFUSES, Trouble, assert_sites_survive_crashes
+from tests.support.product import Manifest, OpenTask, Stop, plan
 from tests.support.slow_encoder import ENCODING_S, as_written, commits_of, images, with_slow_south
 from tests.support.small_runs import events
 from tests.support.states import applied

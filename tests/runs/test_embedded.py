@@ -7,8 +7,8 @@ import pytest
 import torch
 from safetensors import safe_open
 
-from quorate.orchestrator.storage import run_folder
 from tests.support.embedded import run
+from tests.support.product import run_folder
 from tests.support.small_runs import QUORUM, SLOW, SYNC, events, small
 from tests.support.toys import paint
 

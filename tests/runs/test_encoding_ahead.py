@@ -8,17 +8,15 @@ from pathlib import Path
 import pytest
 from huggingface_hub import constants
 
+from quorate import ConfigError
 from quorate.data.encoding import features
 from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.discovery.show.private_run import PrivateRun
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.runtime import Runtime
 from quorate.models._clip import Clip
 from quorate.models._recommended import REVISION, SIGLIP
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.errors import ConfigError
 from quorate.workers.execution import encoding_ahead
+from tests.support.product import FileBlobs, Runtime, plan
+from tests.support.product import run as runs
 from tests.support.site_federation import DOMAINS, TOY, Federation, command, site_in
 
 pytestmark = pytest.mark.usefixtures("cache")

@@ -15,13 +15,12 @@ from quorate.infra.queues.bus import POOL
 from quorate.orchestrator.engine.core.rules import Rules
 from quorate.orchestrator.engine.core.site_status import ABSENT_S
 from quorate.orchestrator.engine.effects.context import Context
-from quorate.schemas.experiment import Data
-from quorate.schemas.messages import STARTING, Task
+from quorate.schemas.messages import STARTING
 from quorate.workers.execution import cache_filler, targets
-from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
 from tests.support.hospitals import BACKBONE, Federation, Trouble, federated, painted
 from tests.support.policies import site_data
+from tests.support.product import Data, Site, Task
 from tests.support.toys import ToyBackbone, experiment, paint, table
 from tests.support.worker_bench import Bench
 

@@ -12,13 +12,13 @@ from PIL import Image
 from sklearn import metrics
 
 import quorate
-from quorate.api.functions import read
+from quorate import ConfigError, DataError
 from quorate.orchestrator.storage.run_folder import read_split
 from quorate.reports.evaluation_document import heading, sentences
 from quorate.reports.html import pictures
-from quorate.schemas.errors import ConfigError, DataError
 from tests.support.api_experiments import TOY
 from tests.support.dicom_files import dicom
+from tests.support.product import read
 from tests.support.site_federation import command
 from tests.support.toys import COLOURS
 

@@ -9,21 +9,17 @@ import pytest
 from pydantic import ValidationError
 
 import quorate
+from quorate import PluginError, RunFailed
 from quorate.cli import _evaluate_at_sites
 from quorate.infra.formats.safetensors_header import read_metadata
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.runtime import Runtime
 from quorate.orchestrator.launching import launcher
-from quorate.orchestrator.service.spool import Service, Spool
-from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.schemas.errors import ModelNotChosen, PluginError, RunFailed
-from quorate.schemas.experiment import Experiment
+from quorate.orchestrator.service.spool import Service
+from quorate.schemas.errors import ModelNotChosen
 from quorate.use.scoring.at_sites import experiment_for, scores_of
-from quorate.workers.governance.approvals import Approvals
 from tests.support import hospitals
 from tests.support.mini_clip import mini
 from tests.support.patients import write_csv
+from tests.support.product import Approvals, Experiment, FileBlobs, Runtime, Spool, Wanted, run_folder
 from tests.support.site_federation import TOY, Federation, command, ledger_of
 from tests.support.toys import experiment, paint
 

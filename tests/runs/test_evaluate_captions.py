@@ -10,10 +10,10 @@ from click.testing import CliRunner
 from PIL import Image
 
 import quorate
-from quorate.cli.app import quorate as cli
-from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
+from quorate import RetrievalEvaluation
 from tests.support.formats import assert_written_by
 from tests.support.objectives import command
+from tests.support.product import quorate as cli
 from tests.support.scenes import draw_scenes
 
 

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from quorate.schemas.base import Facts, canonical
-from quorate.schemas.errors import ConfigError
+from quorate import ConfigError
+from quorate.schemas.base import Facts
 from quorate.schemas.events import TYPES, facts_of
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.migrations import exposures
-from quorate.schemas.run_records import Event
 from tests.support.embedded import run
+from tests.support.product import Event, canonical
 from tests.support.small_runs import MODES, SYNC, small
 from tests.support.sources import product_files
 from tests.support.summary_events import make_event

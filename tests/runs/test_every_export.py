@@ -10,11 +10,10 @@ from typing import Any
 import pytest
 
 import quorate
-from quorate.infra.plugins import names
-from quorate.orchestrator.experiment.loader import plan
 from tests.support.chosen_model import with_shared_model
 from tests.support.export_checks import assert_export_works
 from tests.support.few_shapes import read_example
+from tests.support.product import names, plan
 from tests.support.toys import paint, table
 
 IMAGE = Path("images/flat/blue/000.png")

@@ -14,21 +14,18 @@ import pytest
 from pydantic import BaseModel
 
 import quorate
-from quorate.api.functions import read
+from quorate import ConfigError
 from quorate.infra.plugins import plugin_class
 from quorate.learning import methods
-from quorate.orchestrator.experiment.loader import plan
 from quorate.reports.site_results import run_scores
-from quorate.schemas.base import digest
 from quorate.schemas.disclosure import disclosures
-from quorate.schemas.errors import ConfigError, ModelNotChosen
+from quorate.schemas.errors import ModelNotChosen
 from quorate.schemas.listed_parts import KEYED, listed
-from quorate.schemas.messages import Manifest
 from quorate.schemas.method_profile import profile_of
-from quorate.workers.governance.kept_results import KeptResults
 from tests.support.export_checks import assert_export_works
 from tests.support.last_bits import Recorder, patterned
 from tests.support.objectives import METHODS, command
+from tests.support.product import KeptResults, Manifest, digest, plan, read
 from tests.support.site_federation import ledger_of
 from tests.support.small_runs import PARAMS
 from tests.support.three_sites import SECRET, SITES, ThreeSites, draw

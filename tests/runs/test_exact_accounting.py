@@ -9,14 +9,11 @@ import pytest
 from scipy.integrate import quad
 from scipy.optimize import brentq
 
-from quorate.compute.tensors import pack, unpack
-from quorate.schemas.experiment import Data
 from quorate.schemas.messages import OWN
-from quorate.schemas.policy import Policy
 from quorate.workers.governance._announcement import TermsAnnouncer
-from quorate.workers.governance.ledger import Ledger
 from quorate.workers.privacy import answers
 from tests.support.private_site import PRIVACY, Hospital, folder
+from tests.support.product import Data, Ledger, Policy, pack, unpack
 from tests.support.toys import paint, table
 
 EXACT = {"epsilon": 8, "accounting": "exact"}

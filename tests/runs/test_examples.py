@@ -16,11 +16,11 @@ from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.experiment import loader
 from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.loader import resolve_document
-from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Data
+from quorate.plugin import Choice
 from tests.support.api_experiments import TOY
 from tests.support.few_shapes import draw_fewer
 from tests.support.page_examples import FENCE, ROOT, type_line
+from tests.support.product import Data
 
 TUTORIAL = ROOT / "docs/tutorial.md"  # tests/stack/test_tutorial.py types it
 PAGES = sorted({*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("experiments/*.ipynb")} - {TUTORIAL})

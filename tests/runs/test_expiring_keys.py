@@ -14,23 +14,19 @@ from structlog.testing import capture_logs
 from quorate.infra.object_store.s3_blobs import S3Blobs
 from quorate.infra.object_store.s3_keys import Keys, KeySource
 from quorate.infra.queues.bus import SentTasks
-from quorate.infra.runtime import CheckedStore, Runtime
-from quorate.orchestrator import run as runs
+from quorate.infra.runtime import CheckedStore
 from quorate.orchestrator.engine.core.apply.tasks import OUTLASTED
 from quorate.orchestrator.engine.core.state import ATTEMPTS
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import outages
 from quorate.orchestrator.storage.lease import Lease
-from quorate.schemas.causes import Cause
-from quorate.schemas.errors import BlobUnavailable
-from quorate.schemas.run_records import Event
 from quorate.schemas.withdrawals import SentTask
 from quorate.workers.execution.blob_client import BlobClient
 from quorate.workers.execution.client_tasks import ClientTask
-from quorate.workers.governance.kept_results import KeptResults
 from tests.support.aws_s3 import Aws, serving
 from tests.support.embedded import Fuse
 from tests.support.hospitals import SITES, Federation, Trouble, joint_only, painted
+from tests.support.product import BlobUnavailable, Cause, Event, KeptResults, Runtime, plan
+from tests.support.product import run as runs
 
 
 @dataclass

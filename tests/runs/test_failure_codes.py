@@ -5,9 +5,9 @@ from math import inf
 import pytest
 
 import quorate
+from quorate import AggregationError, Cancelled, QuorumError, RunFailed
 from quorate.orchestrator.engine.core import errors
 from quorate.orchestrator.storage.more_versions import is_resumable
-from quorate.schemas.errors import AggregationError, Cancelled, QuorumError, RunFailed
 from quorate.schemas.migrations import causes as stored_causes
 from tests.support.hospitals import Federation, Trouble, federated, painted
 from tests.support.toys import experiment, paint

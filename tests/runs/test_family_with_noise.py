@@ -6,9 +6,8 @@ from statistics import fmean
 import pytest
 
 from quorate.schemas.errors import Conflicts
-from quorate.workers.governance.kept_results import KeptResults
-from quorate.workers.governance.ledger import Ledger
 from tests.support.embedded import run
+from tests.support.product import KeptResults, Ledger
 from tests.support.site_federation import DOMAINS, Federation, ledger_of
 from tests.support.toys import COLOURS, experiment, paint
 

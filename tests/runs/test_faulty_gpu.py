@@ -12,19 +12,18 @@ import torch
 from structlog.testing import capture_logs
 
 import quorate
+from quorate import WorkerFault
 from quorate.cli import app
-from quorate.compute import device, self_test
-from quorate.data.encoding.features import Features
+from quorate.compute import self_test
 from quorate.infra import activity
-from quorate.infra.plugins import load
 from quorate.models._reproducible import Room, encode
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import WorkerFault
+from quorate.plugin import Choice
 from quorate.workers import celery_worker
 from quorate.workers.child_device import ChildDevice
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import failure_code, public_message
 from tests.support.fork_server import ROOT
+from tests.support.product import Features, device, load
 from tests.support.simulated_gpu import CUDA, failing, healthy, simulated_gpu
 from tests.support.toys import paint
 from tests.support.worker_bench import Bench

@@ -10,15 +10,14 @@ import pytest
 import torch
 from PIL import Image
 
+from quorate import DataError
 from quorate.data.encoding import features
-from quorate.data.encoding.features import Features
 from quorate.data.encoding.lazy_images import pixel_stream
 from quorate.data.encoding.prefetch import prefetch
-from quorate.infra.plugins import load
 from quorate.learning.inference._from_bytes import answers_to_pixels, pixels_of
 from quorate.models import _block_statistics
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import DataError
+from quorate.plugin import Choice
+from tests.support.product import Features, load
 from tests.support.serving import coloured, opened, run, trained  # noqa: F401
 from tests.support.simulated_gpu import simulated_gpu
 from tests.support.toys import ToyBackbone, paint

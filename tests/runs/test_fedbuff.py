@@ -7,11 +7,9 @@ from typing import Any
 import pytest
 import torch
 
-from quorate.compute.tensors import Tensors
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import ALL
-from quorate.schemas.run_records import Event
+from quorate.plugin import Tensors
 from tests.support.embedded import run
+from tests.support.product import ALL, Event, Experiment
 from tests.support.toys import experiment, paint
 
 FEDBUFF = {"versions": 60, "in_flight": 8, "quorum": 4, "floor": 1, "refill": "at_arrival", "max_staleness": 50}

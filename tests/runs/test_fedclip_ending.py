@@ -5,15 +5,15 @@ import torch
 from safetensors.torch import load_file
 
 import quorate
+from quorate import QuorateError
 from quorate.learning.methods._training_error import ERROR, followed
 from quorate.learning.methods.fedclip import FedClip
-from quorate.learning.training import Recipe
-from quorate.schemas.causes import Stop
-from quorate.schemas.errors import QuorateError
+from quorate.plugin import Recipe
 from quorate.schemas.presets import HIDDEN_UNITS
 from tests.support import toys
 from tests.support.four_sites import FOUR, NARROW, images, joint, sites
 from tests.support.hospitals import BACKBONE
+from tests.support.product import Stop
 from tests.support.small_runs import events
 
 __all__ = ["images", "sites"]

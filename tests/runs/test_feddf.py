@@ -7,15 +7,11 @@ from typing import Any
 import pytest
 from pydantic import ValidationError
 
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.plugins import load
-from quorate.learning.method import Merged
+from quorate import ConfigError
 from quorate.learning.methods.feddf import FedDF
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
+from quorate.plugin import Choice, Merged
 from tests.support.embedded import run
+from tests.support.product import Commits, Experiment, FileBlobs, load
 from tests.support.small_runs import SYNC, events, small
 from tests.support.toys import paint
 

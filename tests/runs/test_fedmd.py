@@ -4,11 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.compute.tensors import unpack
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.learning.methods.fedmd import KIND
-from quorate.orchestrator.storage.commits import Commits
 from tests.support.embedded import run
+from tests.support.product import Commits, FileBlobs, unpack
 from tests.support.small_runs import SYNC, small
 from tests.support.toys import paint
 

@@ -8,7 +8,6 @@ import pytest
 import torch
 
 import quorate
-from quorate.data.images import ListedImage, build_images
 from quorate.data.splitting.owners import Owner
 from quorate.data.train_test_split import predefined
 from quorate.infra.formats.yaml_files import Document
@@ -16,6 +15,7 @@ from quorate.learning.linear.frozen_probe import Moments
 from quorate.learning.methods.lora import FOR_HEAD
 from quorate.learning.privacy.wide import WideScale
 from quorate.orchestrator.experiment import loader
+from quorate.plugin import ListedImage, build_images
 from quorate.schemas.experiment import SiteData
 from quorate.workers.governance import masks
 from quorate.workers.privacy.protected_update import Protect

@@ -8,20 +8,17 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from quorate.infra.state_store.state import FileState
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
+from quorate import ConfigError
 from quorate.orchestrator.service import submission
-from quorate.orchestrator.service.spool import Spool
-from quorate.orchestrator.storage import kept_versions, run_folder
-from quorate.schemas.errors import BusError, ConfigError
+from quorate.orchestrator.storage import kept_versions
+from quorate.schemas.errors import BusError
 from quorate.schemas.experiment import WEEK_S
-from quorate.workers.governance.approvals import Approvals
-from quorate.workers.governance.kept_results import KeptResults
 from tests.support.crashes import NEVER
 from tests.support.embedded import Fuse, Killed, ignore
 from tests.support.four_sites import NARROW, four, images, joint, sites
 from tests.support.hospitals import BACKBONE, REFUSES, Bus, Trouble
+from tests.support.product import Approvals, FileState, KeptResults, Spool, plan, run_folder
+from tests.support.product import run as runs
 from tests.support.site_federation import command
 from tests.support.toys import ToyBackbone
 

@@ -13,18 +13,17 @@ import torch
 from PIL import Image
 
 import quorate
+from quorate import ConfigError
 from quorate.data.encoding.backbone_input import read_input
 from quorate.data.encoding.lazy_images import LazyImages
-from quorate.infra.plugins import load
-from quorate.learning.inference.adapter_file import read_adapter
 from quorate.learning.setting import agree
 from quorate.pixels.decoding import decode
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment, Model, Setting
+from quorate.plugin import Choice
+from quorate.schemas.experiment import Model, Setting
 from quorate.use.export.bundle import load_arguments
 from quorate.workers.execution.resources import Resources
 from tests.support.dicom_files import SECRET, dicom
+from tests.support.product import Experiment, load, read_adapter
 from tests.support.transformers_clip import save_clip
 
 TINY = Choice(name="tiny")

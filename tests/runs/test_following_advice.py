@@ -14,10 +14,10 @@ from click.testing import CliRunner
 from PIL import Image
 
 import quorate
-from quorate.cli.app import quorate as program
+from quorate import QuorateError
 from quorate.infra.terminal.host_commands import spelled
-from quorate.schemas.errors import QuorateError
 from tests.support.api_experiments import TOY
+from tests.support.product import quorate as program
 from tests.support.sources import ROOT
 from tests.support.toys import paint
 

@@ -12,16 +12,15 @@ import pytest
 import torch
 from click.testing import CliRunner
 
+from quorate import WorkerFault
 from quorate.api.gpu_check import supervisor, worker
 from quorate.api.gpu_check.supervisor import Note, check_gpu
 from quorate.api.gpu_check.trials import Trial
 from quorate.cli.check import check
-from quorate.compute import device
-from quorate.infra.plugins import load
 from quorate.learning.adapters import _image_tower
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import WorkerFault
+from quorate.plugin import Choice
 from tests.support.fork_server import ROOT
+from tests.support.product import device, load
 from tests.support.simulated_gpu import Defect, SimulatedGpu, failing, simulated_gpu
 
 TINY = "model.backbone=tiny"

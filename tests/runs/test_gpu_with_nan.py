@@ -6,12 +6,10 @@ import pytest
 import torch
 
 import quorate
-from quorate.compute import device
-from quorate.data.encoding.features import Features
-from quorate.infra.plugins import load
 from quorate.models._reproducible import encode
-from quorate.schemas.base import Choice
+from quorate.plugin import Choice
 from quorate.workers.execution.failures import failure_code
+from tests.support.product import Features, device, load
 from tests.support.simulated_gpu import CUDA, Defect, simulated_gpu
 from tests.support.toys import paint
 

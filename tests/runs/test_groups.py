@@ -7,12 +7,9 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.orchestrator.storage.commits import Commits
-from quorate.orchestrator.storage.run_folder import Outcome
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.run_records import Commit, Event
+from quorate.schemas.run_records import Commit
 from tests.support.embedded import run
+from tests.support.product import Commits, Event, Experiment, FileBlobs, Outcome
 from tests.support.small_runs import SLOW, SYNC, events, small
 from tests.support.toys import paint
 

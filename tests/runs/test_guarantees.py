@@ -7,16 +7,10 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.runtime import Runtime
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage.commits import Commits
-from quorate.orchestrator.storage.run_folder import Outcome
-from quorate.schemas.base import Frozen
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import Task
+from quorate.plugin import Frozen
 from tests.support.embedded import ignore, run, runtime
+from tests.support.product import Commits, Experiment, FileBlobs, Outcome, Runtime, Task, plan
+from tests.support.product import run as runs
 from tests.support.run_audit import whole
 from tests.support.small_runs import SLOW, SYNC, events, small
 from tests.support.stage import Stage

@@ -8,12 +8,10 @@ import pytest
 from click.testing import CliRunner
 
 import quorate
-from quorate.cli.app import quorate as cli
-from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports.site_results import own_scores
-from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.workers.governance.kept_results import KeptResults
 from tests.support.findings import FINDINGS, Hospitals, draw
+from tests.support.product import Evaluations, KeptResults, read_journal
+from tests.support.product import quorate as cli
 from tests.support.site_federation import TOY
 
 BRIEF = {"use_all_labels": False, "rounds": {"versions": 3}, "evaluate": {"every": 1, "alone": False}}

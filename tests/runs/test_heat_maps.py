@@ -18,12 +18,12 @@ from PIL import Image, ImageOps
 import quorate
 from benchmarks.photos import resnet_maps
 from benchmarks.photos.maps import hottest_hidden, with_random_head
-from quorate.cli.app import quorate as cli
 from quorate.learning.inference.heat_maps import HeatMap, Mapper, median_of
 from quorate.reports.html.map_pictures import pictures_of
 from quorate.use.predicting import maps_page
 from tests.support.marked_images import GRID, draw, marked, train
 from tests.support.odd_images import saved
+from tests.support.product import quorate as cli
 from tests.support.serving import LIMITS, TOKEN, TOY, served
 from tests.support.simulated_gpu import simulated_gpu
 

@@ -16,12 +16,12 @@ from PIL import Image
 from torchvision import transforms
 
 import quorate
+from quorate import ConfigError, DataError
 from quorate.api.dataset_classes import ClassNames
 from quorate.api.dataset_copy import copy_datasets
 from quorate.api.image_inputs import each_image, encoded
 from quorate.data.datasets.huggingface import HuggingFace
 from quorate.pixels.decoding import decode
-from quorate.schemas.errors import ConfigError, DataError
 
 COUNT = 5
 SIDE = 24

@@ -5,13 +5,10 @@ from collections import Counter
 import pytest
 import torch
 
-from quorate.api.functions import read
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.errors import ConfigError
+from quorate import ConfigError
 from tests.support.crashes import counted_run, places, resumed
 from tests.support.embedded import run, stopped
+from tests.support.product import Commits, FileBlobs, plan, read
 from tests.support.small_runs import SYNC, events, small
 from tests.support.toys import paint
 

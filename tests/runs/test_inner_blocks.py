@@ -13,22 +13,19 @@ import torch
 from torch.nn import functional
 
 import quorate
-from quorate.api.functions import read
+from quorate import ConfigError
 from quorate.cli.run import print_result
-from quorate.data.encoding.features import Features
 from quorate.learning.inference import onnx_model
-from quorate.learning.inference.adapter_file import Adapter, of_group, read_adapter
+from quorate.learning.inference.adapter_file import Adapter, of_group
 from quorate.learning.methods.fedclip import FedClip
-from quorate.learning.methods.logistic import Logistic
 from quorate.learning.unit_length import unit_parts
 from quorate.models._inner_blocks import InnerBlocks, WithStatistics, inner_blocks
-from quorate.models.open_clip import OpenClip
 from quorate.models.small import Small
 from quorate.orchestrator.storage import lease
-from quorate.schemas.errors import ConfigError
 from quorate.use.export import bundle
 from tests.support.crashes import assert_survives_crashes
 from tests.support.export_formats import assert_export_as_recorded
+from tests.support.product import Features, Logistic, OpenClip, read, read_adapter
 from tests.support.site_federation import command
 from tests.support.small_runs import JOINT_ONLY, SYNC, small
 from tests.support.stripes import files, folder, model, run, share_right

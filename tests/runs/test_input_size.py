@@ -11,15 +11,14 @@ import torch
 from PIL import Image
 
 import quorate
-from quorate.compute.tensors import generator
+from quorate import ConfigError
 from quorate.models._inner_blocks import inner_blocks
 from quorate.models._patch_weights import weighted_features
-from quorate.models.open_clip import OpenClip
-from quorate.schemas.errors import ConfigError
 from tests.support import narrow_clips
 from tests.support.medical_clips import save_biomedclip, save_medsiglip
 from tests.support.mini_clip import save_with_inner_blocks
 from tests.support.objectives import command
+from tests.support.product import OpenClip, generator
 from tests.support.toys import paint
 
 EXPERIMENT = """

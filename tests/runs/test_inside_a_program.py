@@ -15,10 +15,10 @@ import torch
 from PIL import Image
 
 import quorate
-from quorate.api.functions import read
+from quorate import DataError
 from quorate.api.image_inputs import encoded
 from quorate.pixels.decoding import decode
-from quorate.schemas.errors import DataError
+from tests.support.product import read
 from tests.support.toys import paint
 
 EXPERIMENT = {

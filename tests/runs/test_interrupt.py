@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.schemas.report import Report
 from tests.support.held_method import held
 from tests.support.long_run import long, started
+from tests.support.product import Report
 
 LEFT = "quorate: interrupted; continue with: quorate run --resume long"
 

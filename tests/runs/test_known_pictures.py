@@ -14,9 +14,9 @@ from torchvision import transforms
 from torchvision.datasets import ImageFolder
 
 import quorate
-from quorate.cli.app import quorate as command
 from quorate.data.python_copies import ORIGINALS
 from tests.support.api_experiments import TOY
+from tests.support.product import quorate as command
 
 QUICK: dict[str, Any] = {"model": TOY, "rounds": {"versions": 1}, "evaluate": {"alone": False}, "verbose": False}
 OWNERS = ("north", "south")

@@ -8,9 +8,9 @@ import pytest
 
 import quorate
 from quorate.discovery.options import Question
-from quorate.discovery.reading import Choices
 from quorate.use.labelling.answers import read_answers, take
 from tests.support.labelling import CLASSES, answer, draw, names, opened, rows_of, truth
+from tests.support.product import Choices
 from tests.support.site_federation import command
 from tests.support.workbooks import workbook
 

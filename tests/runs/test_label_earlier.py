@@ -7,11 +7,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from quorate.discovery.reading import Choices
-from quorate.infra import settings
-from quorate.schemas.errors import ConfigError, DataError
-from quorate.use.labelled.source import read_labelled
+from quorate import ConfigError, DataError
 from tests.support.labelling import answer, draw, names, opened, rows_of, truth
+from tests.support.product import Choices, read_labelled, settings
 from tests.support.site_federation import command
 
 ARCHIVE = Path("archive")

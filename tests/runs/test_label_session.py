@@ -9,17 +9,13 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from quorate.data.encoding.features import Features
-from quorate.discovery.reading import Choices
-from quorate.infra import settings
-from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.schemas.errors import ConfigError, DataError, StoreError
-from quorate.use.labelled.source import read_labelled
+from quorate import ConfigError, DataError, StoreError
 from quorate.use.labelling import learner, table_view
 from quorate.use.labelling.batches import OPEN, RandomOrder
 from quorate.use.labelling.table import Text
 from tests.support.dicom_files import dicom
 from tests.support.labelling import answer, draw, names, opened, rows_of, save, truth
+from tests.support.product import Choices, Features, Wanted, read_labelled, settings
 from tests.support.site_federation import command
 
 ARCHIVE = Path("archive")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.schemas.errors import ConfigError, DataError
+from quorate import ConfigError, DataError
 from tests.support.chosen_images import batches, labelled
 from tests.support.labelling import CLASSES, answer, draw, names, opened, rows_of, save, truth
 from tests.support.site_federation import command

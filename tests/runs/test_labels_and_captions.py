@@ -13,16 +13,13 @@ import numpy as np
 import pytest
 
 import quorate
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.runtime import Runtime
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
+from quorate import ConfigError
 from quorate.reports.html import pictures
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
 from tests.support.embedded import ignore
 from tests.support.export_formats import assert_export_as_recorded
 from tests.support.objectives import TEXTS, RecordedSite, command
+from tests.support.product import Experiment, FileBlobs, Runtime, plan
+from tests.support.product import run as runs
 from tests.support.scenes import THINGS, draw_scenes, scenes_experiment
 
 FILES = [f"{n}.png" for n in range(3, 80, 4)]

@@ -5,13 +5,10 @@ from dataclasses import replace
 import torch
 from torch.nn import functional
 
-from quorate.compute.tensors import generator
 from quorate.learning.linear import admm
-from quorate.learning.method import Client, Examples
-from quorate.learning.methods.logistic import Logistic
-from quorate.learning.training import accuracy
-from quorate.schemas.messages import ALL
+from quorate.plugin import Client, Examples
 from tests.support import toys
+from tests.support.product import ALL, Logistic, accuracy, generator
 
 DIM, CLASSES = 32, 8
 CENTRES = torch.randn(CLASSES, DIM, generator=generator(0, "centres"))

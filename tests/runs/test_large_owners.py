@@ -10,20 +10,18 @@ import torch
 from torch.nn import functional
 
 from quorate.compute.lasting_threads import side_by_side, spare_threads, threads_for
-from quorate.compute.tensors import generator
 from quorate.data.encoding._statistics import UnitParts
 from quorate.data.encoding.half_features import HalfFeatures, dense, embedding
 from quorate.learning.linear import admm, inputs, own_model
 from quorate.learning.linear.own_model import fit_alone
-from quorate.learning.method import Examples
-from quorate.learning.methods.logistic import Logistic
 from quorate.learning.training import one_thread
-from quorate.schemas.messages import ALL
+from quorate.plugin import Examples
 from quorate.workers.execution import resources
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.scoring import alone
 from tests.support import toys
 from tests.support.embedded import run
+from tests.support.product import ALL, Logistic, generator
 from tests.support.small_runs import SYNC, small
 
 DIM, PARTS, CLASSES = 16, 3, 3

@@ -7,9 +7,7 @@ import pytest
 from rich.console import Console
 from structlog.testing import capture_logs
 
-from quorate.api.functions import read
 from quorate.infra import activity
-from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.engine.core import site_status
 from quorate.orchestrator.engine.core.actions import EndStage
 from quorate.orchestrator.engine.core.decide import decide
@@ -18,17 +16,15 @@ from quorate.orchestrator.engine.core.start import Outlook, Stage
 from quorate.orchestrator.engine.effects import awaited_clients
 from quorate.orchestrator.engine.effects.startup import Startup
 from quorate.orchestrator.engine.loop import Loop
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring import progress_display
-from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas import rounds
 from quorate.schemas.activity import Activity, Work
-from quorate.schemas.messages import BlobRef, Manifest, Ref, Task
-from quorate.schemas.rounds import LONGEST_TASK_S, Rounds
-from quorate.schemas.run_records import OpenTask
+from quorate.schemas.messages import Ref
+from quorate.schemas.rounds import LONGEST_TASK_S
 from quorate.workers.execution import heartbeat
 from tests.stack.servers import eventually
 from tests.support.hospitals import BACKBONE, SITES, Federation
+from tests.support.product import BlobRef, Commits, FileState, Manifest, OpenTask, Rounds, Task, plan, read
 from tests.support.small_runs import events
 from tests.support.states import applied, state_of
 from tests.support.toys import paint

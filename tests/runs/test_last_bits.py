@@ -9,9 +9,8 @@ import pytest
 import torch
 from structlog.testing import capture_logs
 
-from quorate.api.functions import read
-from quorate.learning.method import ONCE, Client, Update
-from quorate.orchestrator.experiment.loader import plan
+from quorate.learning.method import ONCE
+from quorate.plugin import Client, Update
 from quorate.workers.privacy import coarse_plugins
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR, NARROW, Halfway, joint
@@ -19,6 +18,7 @@ from tests.support.hospitals import BACKBONE, Federation
 from tests.support.last_bits import Recorder, patterned
 from tests.support.mini_clip import save_with_inner_blocks
 from tests.support.objectives import METHODS
+from tests.support.product import plan, read
 from tests.support.scenes import draw_scenes, scenes_experiment
 from tests.support.small_runs import PARAMS
 from tests.support.toys import paint

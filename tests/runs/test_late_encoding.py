@@ -10,11 +10,10 @@ from quorate.data.encoding.encoding_progress import Step, reporting_to
 from quorate.orchestrator.engine.core.site_status import ABSENT_S
 from quorate.orchestrator.engine.effects import encoding
 from quorate.schemas.errors import StillEncoding
-from quorate.schemas.experiment import Data
 from quorate.workers.execution import cache_filler
-from quorate.workers.execution.site import Site
 from tests.support.hospitals import BACKBONE, Federation, Trouble, joint_only, painted
 from tests.support.policies import site_data
+from tests.support.product import Data, Site
 from tests.support.small_runs import events
 from tests.support.toys import TOY, ToyBackbone
 from tests.support.worker_bench import Bench

@@ -6,12 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.messages import TaskFailure
-from quorate.schemas.run_records import Event
 from tests.support import hospitals, late_site
 from tests.support.embedded import Fuse, Killed
 from tests.support.late_site import LIES, ROUNDS, Broker
+from tests.support.product import Event, Outcome
 from tests.support.small_runs import events
 from tests.support.sweeps import Sweep
 from tests.support.toys import paint

@@ -5,19 +5,17 @@ from math import inf
 import pytest
 import torch
 
-from quorate.api.functions import read
+from quorate import ConfigError
 from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.infra import plugins
-from quorate.learning.method import Method, Sum, Update
+from quorate.learning.method import Sum
 from quorate.learning.methods.licfl import Licfl
-from quorate.learning.readout import Cosine
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
-from quorate.schemas.base import Choice, Frozen
-from quorate.schemas.errors import ConfigError
+from quorate.plugin import Choice, Cosine, Frozen, Method, Update
 from tests.support import hospitals
 from tests.support.hospitals import BACKBONE, SITES, Federation, Trouble, assert_sites_survive_crashes, painted
+from tests.support.product import plan, read
 from tests.support.small_runs import events
 
 ROUNDS = {"versions": 8, "min_updates": 1, "keep_latest": True}

@@ -8,10 +8,9 @@ from pathlib import Path
 import pytest
 
 from quorate.reports.site_results import own_scores
-from quorate.schemas.base import digest
 from quorate.schemas.site_records import SentRecord
-from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.ledger import FILE
+from tests.support.product import KeptResults, digest
 from tests.support.site_federation import Federation, command, ledger_of
 
 

@@ -8,15 +8,12 @@ from pathlib import Path
 import pytest
 import torch
 
-from quorate.compute.tensors import fingerprint
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.learning.orchestrator_plugins import KEPT
 from quorate.orchestrator.engine.core.groups import lag
-from quorate.orchestrator.storage.commits import Commits
-from quorate.orchestrator.storage.run_folder import Outcome
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run
 from tests.support.planted_groups import CLIENTS, MODES, SYNC, listed, mean, planted
+from tests.support.product import Commits, FileBlobs, Outcome, fingerprint
 from tests.support.small_runs import events
 from tests.support.sweeps import Sweep
 

@@ -8,9 +8,7 @@ import pytest
 
 import quorate
 from quorate.orchestrator.storage import _used_names, kept_versions
-from quorate.orchestrator.storage.journal import read_journal
-from quorate.use.export import model_card
-from quorate.workers.governance.kept_results import KeptResults
+from tests.support.product import KeptResults, model_card, read_journal
 from tests.support.site_federation import Federation, command
 from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import paint

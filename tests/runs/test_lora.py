@@ -7,16 +7,15 @@ import torch
 from PIL import Image
 
 import quorate
-from quorate.api.functions import read
 from quorate.learning.inference._from_bytes import answers_to_pixels
 from quorate.learning.linear.frozen_probe import PROBE
 from quorate.learning.methods.lora import WEIGHT, FederatedLora
 from quorate.models._clip import Clip
-from quorate.models.open_clip import OpenClip
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR, four, images, joint, sites  # noqa: F401
 from tests.support.hospitals import BACKBONE, Trouble
 from tests.support.mini_clip import save_with_inner_blocks
+from tests.support.product import OpenClip, read
 from tests.support.small_runs import events
 from tests.support.toys import paint
 

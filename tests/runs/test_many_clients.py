@@ -10,11 +10,9 @@ import pytest
 
 from benchmarks import overhead_job
 from benchmarks.memory import EIGHT
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.run_records import Event
 from tests.support.embedded import runtime
+from tests.support.product import Event, Experiment, plan
+from tests.support.product import run as runs
 
 FEW, MANY = 15, 120
 SLOW = {"latency": {"name": "lognormal"}}

@@ -7,23 +7,19 @@ import numpy as np
 import pytest
 import torch
 
-from quorate.api.functions import read
-from quorate.infra.plugins import load
+from quorate import ConfigError
 from quorate.learning.linear.moments import GRAM
 from quorate.learning.method import ONCE
 from quorate.learning.methods.fedclip import FedClip
 from quorate.learning.methods.lora import FOR_HEAD, FOR_PROBE
-from quorate.learning.setting import Setting
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from quorate.schemas.base import Choice
-from quorate.schemas.causes import Stop
-from quorate.schemas.errors import ConfigError
+from quorate.plugin import Choice, Setting
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR
 from tests.support.hospitals import BACKBONE, Federation, Trouble
 from tests.support.objectives import FOR_CLASSES
+from tests.support.product import Stop, load, plan, read
 from tests.support.slow_encoder import SlowToy, as_written
 from tests.support.small_runs import PARAMS, events
 from tests.support.sum_observer import Observer

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from quorate.orchestrator.experiment.loader import resolve_file
-from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.splits import FOLDS, FOLDS_ISOLATE
 from tests.support.hospitals import BACKBONE, SITES, Federation, joint_only
+from tests.support.product import Commits
 from tests.support.toys import paint
 
 MASKS = "secure_aggregation: true"

@@ -5,18 +5,16 @@ import shutil
 
 import pytest
 
-from quorate.api.functions import read
 from quorate.learning.privacy.masks import seal
 from quorate.orchestrator.experiment import label_rules
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.errors import MaskRefused
-from quorate.schemas.experiment import Data
 from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
 from quorate.workers.governance.masks import LATER_RUN
 from tests.support.findings import FINDINGS, write_table
 from tests.support.hospitals import BACKBONE, JOINT_ONLY, SITES, Federation, Trouble
 from tests.support.masked_sites import MASKS, approve, enrolled, enrolment, sent
+from tests.support.product import Data, KeyHolder, read
 from tests.support.small_runs import events
 from tests.support.sum_observer import Observer
 from tests.support.toys import paint

@@ -14,12 +14,10 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.plugins import names
-from quorate.orchestrator.experiment.loader import plan
+from quorate import ConfigError
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
 from tests.support.embedded import run
+from tests.support.product import Experiment, names, plan
 from tests.support.small_runs import PARAMS, SLOW, SYNC, small
 from tests.support.toys import paint, table
 

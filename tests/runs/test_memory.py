@@ -18,18 +18,16 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from quorate.data.feature_cache.sqlite_store import SqliteStore
 from quorate.data.image_contents import ImageTracker
 from quorate.data.image_list_cache import ImageListCache
-from quorate.data.images import Images
 from quorate.data.path_list import PathList
 from quorate.data.splitting.owners import owners_of
 from quorate.learning.linear import admm
 from quorate.learning.linear.own_model import fit_alone
-from quorate.learning.method import Examples
 from quorate.learning.methods import logistic
-from quorate.schemas.experiment import Data
-from quorate.schemas.messages import ALL
+from quorate.plugin import Examples, Images
 from quorate.workers.execution import worker
 from tests.support import toys
 from tests.support.embedded import run
+from tests.support.product import ALL, Data
 from tests.support.small_runs import SYNC, small
 
 needs_glibc = pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="it is about Linux and glibc")

@@ -6,11 +6,8 @@ from typing import Any
 import pytest
 import torch
 
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.report import Report
 from tests.support.embedded import run
+from tests.support.product import Commits, Experiment, FileBlobs, Report
 from tests.support.small_runs import FEDBUFF, QUORUM, SLOW, SYNC, events, small
 from tests.support.toys import paint
 

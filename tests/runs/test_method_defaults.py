@@ -9,12 +9,10 @@ import pytest
 import yaml
 
 import quorate
-from quorate.api.functions import read
+from quorate import ConfigError
 from quorate.infra.terminal.formatting import dotted
 from quorate.orchestrator.experiment.defaults import with_defaults
-from quorate.orchestrator.experiment.loader import plan, resolve_file
-from quorate.schemas.base import canonical
-from quorate.schemas.errors import ConfigError
+from quorate.orchestrator.experiment.loader import resolve_file
 from tests.support.experiment_matrix import (
     CHANGES,
     PRIVACY,
@@ -25,6 +23,7 @@ from tests.support.experiment_matrix import (
     prepared,
     resolved_with_outcome,
 )
+from tests.support.product import canonical, plan, read
 
 __all__ = ["matrix_folder", "prepared"]
 pytestmark = pytest.mark.usefixtures("matrix_folder")

@@ -10,17 +10,14 @@ import pytest
 
 import quorate
 from quorate.orchestrator.launching import launcher
-from quorate.orchestrator.service.spool import Service, Spool, Submission
-from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.service.spool import Service, Submission
 from quorate.reports.html import data, page
 from quorate.reports.run_catalog import saved_timeline
-from quorate.schemas.causes import Stop
-from quorate.use.export import model_card
 from tests.support.card_data import told
 from tests.support.format_runs import printed
 from tests.support.formats import assert_recorded, shape_of
 from tests.support.hospitals import SITES, Federation, Trouble, joint_only, painted
+from tests.support.product import Spool, Stop, model_card, read_journal, run_folder
 
 TWO_OF_THREE = {"quorum": 2, "floor": 2}
 RUN = Path("runs/r")

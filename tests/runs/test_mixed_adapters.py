@@ -11,15 +11,13 @@ import torch
 from PIL import Image
 
 import quorate
+from quorate import ConfigError
 from quorate.data import packed_images
-from quorate.infra.plugins import load
-from quorate.orchestrator.storage.journal import read_journal
-from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.run_folder import find_adapter
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
+from quorate.plugin import Choice
 from quorate.use.client_model import adapter_for
 from tests.support.late_site import Broker, go
+from tests.support.product import Wanted, load, read_journal
 from tests.support.toys import COLOURS, TOY, ToyBackbone, paint, setting
 
 PLUGINS = ["tests.support.toys:ToyBackbone", "tests.runs.test_mixed_adapters:Coarse"]

@@ -4,10 +4,10 @@ import pytest
 import torch
 
 import quorate
-from quorate.compute import device
 from quorate.models import _int8
 from tests.support.hospitals import Bus, Federation, federated
 from tests.support.mini_clip import save_with_inner_blocks
+from tests.support.product import device
 from tests.support.toys import paint
 
 pytestmark = pytest.mark.skipif(bool(_int8.obstacle({})), reason="int8 needs a processor with AVX2")

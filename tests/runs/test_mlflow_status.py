@@ -3,9 +3,9 @@
 import pytest
 
 import quorate
+from quorate import ConfigError
 from quorate.orchestrator.monitoring import mlflow
-from quorate.orchestrator.storage.journal import read_journal
-from quorate.schemas.errors import ConfigError
+from tests.support.product import read_journal
 from tests.support.small_runs import small
 from tests.support.tracking import images, tracked
 

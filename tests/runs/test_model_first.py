@@ -8,23 +8,29 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.state_store.stream import Author, Entry
 from quorate.orchestrator.outcome.summary import build_report
-from quorate.orchestrator.storage import kept_versions, keys, run_folder
-from quorate.orchestrator.storage.commits import Commits
-from quorate.orchestrator.storage.run_folder import Outcome
+from quorate.orchestrator.storage import kept_versions
 from quorate.orchestrator.storage.snapshots import Snapshot, StoredRun
 from quorate.schemas.from_events._questions import NOT_ARRIVED
-from quorate.schemas.messages import ClientResult, Manifest, Task
-from quorate.schemas.run_records import Event
-from quorate.workers.governance.kept_results import KeptResults
-from quorate.workers.governance.ledger import Ledger
 from quorate.workers.scoring._questions import Questions
 from tests.support import hospitals
 from tests.support.crashes import NEVER
 from tests.support.embedded import Fuse, Killed
 from tests.support.hospitals import SITES, federated, painted
+from tests.support.product import (
+    ClientResult,
+    Commits,
+    Event,
+    FileBlobs,
+    KeptResults,
+    Ledger,
+    Manifest,
+    Outcome,
+    Task,
+    keys,
+    run_folder,
+)
 from tests.support.site_federation import command
 
 FITTING_S = 365.0

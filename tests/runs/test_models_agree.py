@@ -10,16 +10,15 @@ import pytest
 from starlette.testclient import TestClient
 
 import quorate
-from quorate.api.functions import read
+from quorate import ConfigError
 from quorate.cli import serve
 from quorate.infra.formats.safetensors_header import read_metadata
-from quorate.orchestrator.storage import run_folder, snapshots
-from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.schemas.errors import ConfigError
+from quorate.orchestrator.storage import snapshots
 from quorate.use.scoring.at_sites import experiment_for
 from tests.support import exporting
 from tests.support.embedded import stopped
 from tests.support.mini_clip import save_with_inner_blocks
+from tests.support.product import Wanted, read, run_folder
 from tests.support.site_federation import Federation, command
 from tests.support.toys import experiment, paint
 

@@ -15,26 +15,17 @@ from rich.console import Console
 from quorate.cli.cancel import cancel
 from quorate.cli.report import report
 from quorate.cli.runs import runs
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.settings import Settings
-from quorate.infra.state_store.state import FileState
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.orchestrator.monitoring.prometheus import Metrics
 from quorate.orchestrator.outcome.absences import saved_report
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.service.loop_process import Feed
-from quorate.orchestrator.service.spool import Spool, Submission
+from quorate.orchestrator.service.spool import Submission
 from quorate.orchestrator.storage import outages
-from quorate.reports import run_document
 from quorate.reports.html.file import page_text
 from quorate.reports.run_catalog import RunCatalog
 from quorate.reports.timeline import TimelineBuilder
-from quorate.schemas.errors import BlobUnavailable, StoreUnavailable
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.headline import headline_at
-from quorate.schemas.run_records import Event
 from quorate.schemas.scores.headline import bounds
 from quorate.schemas.scores.intervals import wilson
 from quorate.status import run_rows
@@ -42,6 +33,19 @@ from quorate.status.live_page import render
 from quorate.status.snapshot import Snapshots
 from tests.support.embedded import Killed
 from tests.support.hospitals import Federation, Trouble, federated, painted
+from tests.support.product import (
+    BlobUnavailable,
+    Evaluations,
+    Event,
+    Experiment,
+    FileBlobs,
+    FileState,
+    Settings,
+    Spool,
+    StoreUnavailable,
+    plan,
+    run_document,
+)
 
 WAITING = {"versions": 8, "floor": 1, "min_updates": 1, "max_staleness": 0, "deadline_s": 60}
 GOING_ON = WAITING | {"max_staleness": 20, "quorum": 2}

@@ -6,15 +6,13 @@ from typing import Any
 import pytest
 
 import quorate
-from quorate.infra.object_store.blobs import FileBlobs
+from quorate import ConfigError
 from quorate.orchestrator.audit.auditor import audit_folder
-from quorate.orchestrator.storage import keys
-from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.more_versions import conflicts
-from quorate.schemas.errors import ConfigError
 from tests.support.api_experiments import asked
 from tests.support.crashes import facts
 from tests.support.embedded import run
+from tests.support.product import Commits, FileBlobs, keys
 from tests.support.small_runs import FEDBUFF, MODES, SLOW, small
 from tests.support.toys import experiment, paint
 

@@ -13,15 +13,15 @@ from click.testing import CliRunner
 from PIL import Image
 
 import quorate
-from quorate.cli.app import quorate as cli
+from quorate import ConfigError, DataError
 from quorate.orchestrator.engine.effects.startup import Startup
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.storage.places import guesses
 from quorate.orchestrator.storage.run_folder import find_adapter, read_split
-from quorate.schemas.errors import ConfigError, DataError
 from tests.support.api_experiments import asked
 from tests.support.objectives import command
 from tests.support.prepared import prepared
+from tests.support.product import quorate as cli
 from tests.support.toys import paint, table
 
 __all__ = ["prepared"]

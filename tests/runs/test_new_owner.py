@@ -10,13 +10,12 @@ import torch
 from torch import nn
 
 import quorate
-from quorate.api.functions import read
-from quorate.learning.inference.adapter_file import read_adapter
-from quorate.learning.method import Method, Traits, Update
+from quorate import ConfigError
+from quorate.plugin import Method, Traits, Update
 from quorate.schemas import zero_shot_share
-from quorate.schemas.errors import ConfigError
 from quorate.schemas.scores.visitors import MixCounts
 from tests.support.mini_clip import mini
+from tests.support.product import read, read_adapter
 from tests.support.site_federation import TOY
 from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import paint

@@ -2,8 +2,7 @@
 
 import pytest
 
-from quorate.api.functions import read
-from quorate.schemas.errors import ConfigError
+from quorate import ConfigError
 from tests.support.hospitals import (
     BACKBONE,
     JOINT_ONLY,
@@ -14,6 +13,7 @@ from tests.support.hospitals import (
     painted,
     scripted,
 )
+from tests.support.product import read
 from tests.support.small_runs import events
 
 FOUR = (*SITES, "west")

@@ -8,15 +8,14 @@ import torch
 from safetensors.torch import load_file
 
 import quorate
-from quorate.compute.tensors import fingerprint, norm, unpack
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.errors import ConfigError
+from quorate import ConfigError
+from quorate.compute.tensors import norm
 from quorate.workers.execution.private_state import PrivateFiles
-from quorate.workers.governance.ledger import Ledger
 from quorate.workers.privacy.protected_update import MASKED
 from tests.support.embedded import run
 from tests.support.noisy_steps import releases
 from tests.support.private_site import PLUGINS, Hospital, folder
+from tests.support.product import Ledger, fingerprint, plan, unpack
 from tests.support.small_runs import SYNC, events, small
 from tests.support.toys import TOY, paint
 from tests.support.worker_bench import CLASSES

@@ -6,9 +6,8 @@ from typing import Any
 import pytest
 
 import quorate
-from quorate.data.splitting.owners import read_owners
-from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Data
+from quorate.plugin import Choice
+from tests.support.product import Data, read_owners
 from tests.support.toys import paint, parquet, table
 
 

@@ -15,15 +15,12 @@ import pytest
 from PIL import Image
 from structlog.testing import capture_logs
 
-from quorate.compute.tensors import unpack
+from quorate import DataError
 from quorate.data.splitting.private_units import private_units
-from quorate.schemas.errors import DataError
-from quorate.schemas.experiment import Data
-from quorate.schemas.messages import BlobRef
 from quorate.workers.execution.site import site_owners
-from quorate.workers.governance.ledger import Ledger
 from tests.support.policies import site_data
 from tests.support.private_site import PRIVACY, Hospital
+from tests.support.product import BlobRef, Data, Ledger, unpack
 from tests.support.worker_bench import CLASSES
 
 VARYING = {"seconds", "sha256", "outcomes"}

@@ -10,13 +10,12 @@ import yaml
 from PIL import Image
 
 import quorate
-from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports.timeline_text import COLUMNS
-from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.ranking import classes_at
 from quorate.schemas.scores._doubt import Confidence
 from quorate.schemas.scores._trust import FOUND, SEARCHED
 from tests.support.findings import FINDINGS
+from tests.support.product import Evaluations, read_journal
 from tests.support.site_federation import TOY, command
 
 

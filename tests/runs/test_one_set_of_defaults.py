@@ -8,14 +8,12 @@ import yaml
 from pydantic import BaseModel
 
 import quorate
-from quorate.api.functions import read, resolved
+from quorate.api.functions import resolved
 from quorate.data.class_names import PUBLISHED
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.experiment.shipped import shipped_files
-from quorate.orchestrator.storage import keys
-from quorate.schemas.experiment import Experiment
 from tests.support.hospitals import BACKBONE, SITES, Federation, painted
 from tests.support.layouts import photos
+from tests.support.product import Experiment, FileBlobs, keys, read
 from tests.support.toys import paint
 
 DATA = {"params": {"root": "images"}, "partition": "by_domain"}

@@ -2,19 +2,16 @@
 
 import pytest
 
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import kept_versions, run_folder
+from quorate.orchestrator.storage import kept_versions
 from quorate.reports import run_screen
 from quorate.reports.html import data, page
 from quorate.reports.run_catalog import saved_timeline
 from quorate.schemas.from_events.totals import Totals
-from quorate.use.export import model_card
-from quorate.workers.governance.kept_results import KeptResults
-from quorate.workers.governance.ledger import Ledger
 from tests.support.embedded import ignore, run
 from tests.support.four_sites import FOUR, images, joint
 from tests.support.hospitals import BACKBONE, Trouble
+from tests.support.product import KeptResults, Ledger, model_card, plan, run_folder
+from tests.support.product import run as runs
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.ticking import Crash, Work, ticking
 from tests.support.worker_bench import CLASSES

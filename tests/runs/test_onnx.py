@@ -9,12 +9,12 @@ import torch
 from click.testing import CliRunner
 
 import quorate
-from quorate.cli.app import quorate as cli
+from quorate import ConfigError
 from quorate.learning.inference import onnx_model
 from quorate.learning.methods.zero_shot import ZeroShot
-from quorate.learning.readout import Cosine
-from quorate.schemas.errors import ConfigError
+from quorate.plugin import Cosine
 from tests.support.export_formats import assert_export_as_recorded
+from tests.support.product import quorate as cli
 from tests.support.scenes import draw_scenes, scenes_experiment
 from tests.support.transformers_clip import save_clip
 

@@ -5,12 +5,10 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
-from quorate.orchestrator.storage.commits import Commits
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run
+from tests.support.product import Commits, FileBlobs, plan
 from tests.support.small_runs import FEDBUFF, QUORUM, SLOW, SYNC, events, small
 from tests.support.sweeps import Sweep
 from tests.support.toys import paint

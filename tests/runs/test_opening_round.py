@@ -9,25 +9,23 @@ import torch
 from starlette.testclient import TestClient
 
 import quorate
-from quorate.api.functions import read
+from quorate import ConfigError
 from quorate.cli import serve
 from quorate.learning.adapters.gate import BOTTLENECK_RECIPE
 from quorate.learning.inference import onnx_model
-from quorate.learning.inference.adapter_file import by_group, read_adapter
-from quorate.learning.method import ONCE, Traits
+from quorate.learning.inference.adapter_file import by_group
+from quorate.learning.method import ONCE
 from quorate.learning.methods.fedavg import FedAvg
 from quorate.learning.opening import Opening
 from quorate.learning.standardised import LENGTH, MOMENTS, OF_EMBEDDING
 from quorate.orchestrator.experiment.defaults import with_defaults
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Data
-from quorate.schemas.policy import Policy
+from quorate.plugin import Traits
 from quorate.workers.governance import refusals
 from tests.support import four_sites, stripes
 from tests.support.four_sites import FOUR, four, images, joint
 from tests.support.hospitals import BACKBONE, Trouble, assert_sites_survive_crashes
 from tests.support.policies import site_data
+from tests.support.product import Data, Policy, plan, read, read_adapter
 from tests.support.site_federation import command
 from tests.support.stripes import files, folder, run, share_right
 

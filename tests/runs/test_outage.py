@@ -8,17 +8,15 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.state_store.state import FileState
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import outages, run_folder
+from quorate import BlobError, QuorateError, StoreError
+from quorate.orchestrator.storage import outages
 from quorate.orchestrator.storage.lease import Lease
-from quorate.schemas.errors import BlobError, BlobUnavailable, BusError, QuorateError, StoreError, StoreUnavailable
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.run_records import Event
+from quorate.schemas.errors import BusError
 from quorate.workers.execution import heartbeat
 from tests.support.crashes import counted_run, facts, operations, places
 from tests.support.embedded import Fuse, run, runtime
+from tests.support.product import BlobUnavailable, Event, Experiment, FileState, StoreUnavailable, plan, run_folder
+from tests.support.product import run as runs
 from tests.support.small_runs import MODES, small
 from tests.support.sweeps import Sweep
 from tests.support.toys import paint

@@ -6,16 +6,15 @@ import pytest
 import torch
 
 import quorate
+from quorate import ConfigError
 from quorate.api import site_checks
 from quorate.api.findings import Findings
-from quorate.infra import settings
 from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.engine.effects.events import late_site_warnings
 from quorate.orchestrator.experiment import loader, vote_rules
 from quorate.orchestrator.experiment.vote_rules import Voter
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.messages import Description, Split
 from tests.support.findings import FINDINGS, Hospitals, draw, write_table
+from tests.support.product import Description, Split, settings
 from tests.support.site_federation import TOY
 
 TWO = FINDINGS[:2]

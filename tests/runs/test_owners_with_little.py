@@ -7,11 +7,9 @@ from pathlib import Path
 from rich.console import Console
 
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
-from quorate.schemas.base import canonical
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.run_records import Event
 from tests.support.capabilities import needs_raw_names
 from tests.support.embedded import run
+from tests.support.product import Event, Experiment, canonical
 from tests.support.toys import experiment, paint
 
 ALL_OF = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0, "retries": 0}

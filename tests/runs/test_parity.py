@@ -16,17 +16,13 @@ from torch.nn import functional
 
 from benchmarks import parity
 from benchmarks.parity import DOMAINS, NOTES, OTHERS, Fold, folded, lines, planned
+from quorate import RunFailed
 from quorate.cli.app import program
-from quorate.compute.tensors import Tensors, generator
-from quorate.data.splitting.owners import read_owners
-from quorate.learning.method import Examples
 from quorate.learning.methods.fedclip import FedClip
-from quorate.learning.setting import Setting
-from quorate.learning.training import Recipe, batches
-from quorate.schemas.errors import RunFailed
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.run_records import Event
+from quorate.learning.training import batches
+from quorate.plugin import Examples, Recipe, Setting, Tensors
 from tests.support.mini_clip import mini
+from tests.support.product import Event, Experiment, generator, read_owners
 from tests.support.toys import COLOURS, ToyBackbone, paint
 
 __all__ = ["mini"]

@@ -8,10 +8,8 @@ import pytest
 from PIL import Image
 
 import quorate
-from quorate.learning.inference.adapter_file import read_adapter
 from quorate.learning.linear import personal_model
-from quorate.orchestrator.storage.journal import read_journal
-from quorate.schemas.from_events.evaluations import Evaluations
+from tests.support.product import Evaluations, read_adapter, read_journal
 from tests.support.site_federation import Federation
 from tests.support.small_runs import JOINT_ONLY
 

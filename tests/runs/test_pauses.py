@@ -4,11 +4,10 @@ from math import inf
 
 import pytest
 
+from quorate import ConfigError
 from quorate.orchestrator.engine.core.site_status import ABSENT_S
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.preflight import floor_warnings
 from quorate.orchestrator.run import execute
-from quorate.schemas.errors import BlobUnavailable, ConfigError
 from quorate.schemas.rounds import SLOW_DEADLINES
 from quorate.workers.governance.approvals import experiment_hash
 from tests.support.embedded import Killed
@@ -23,6 +22,7 @@ from tests.support.hospitals import (
     scripted,
     wake_seldom,
 )
+from tests.support.product import BlobUnavailable, plan
 from tests.support.small_runs import events
 from tests.support.toys import ToyBackbone
 

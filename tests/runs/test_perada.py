@@ -6,12 +6,9 @@ from typing import Any
 
 import pytest
 
-from quorate.compute.tensors import fingerprint, unpack
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
+from quorate import ConfigError
 from tests.support.embedded import run
+from tests.support.product import Commits, Experiment, FileBlobs, fingerprint, unpack
 from tests.support.small_runs import SYNC, events, small
 from tests.support.toys import paint
 

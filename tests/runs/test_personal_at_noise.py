@@ -11,25 +11,19 @@ from click.testing import CliRunner, Result
 from PIL import Image
 
 import quorate
-from quorate.cli.app import quorate as cli
-from quorate.compute.tensors import unpack
 from quorate.infra.terminal.formatting import percent
-from quorate.learning.inference.adapter_file import read_adapter
 from quorate.learning.linear.own_model import Head, OwnModel
 from quorate.learning.linear.personal_model import PersonalModel, adapt_noisy
-from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.reports.site_news import SiteNews
 from quorate.reports.site_results import run_scores
 from quorate.schemas.disclosure import Kind
-from quorate.use.export import model_card
 from quorate.use.result_lookup import find_result
-from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.scoring.alone import Alone
 from tests.support import card_data
 from tests.support.hospitals import BACKBONE, SITES, Federation, Trouble, federated
 from tests.support.objectives import command
+from tests.support.product import KeptResults, Outcome, Wanted, model_card, read_adapter, run_folder, unpack
+from tests.support.product import quorate as cli
 from tests.support.toys import COLOURS, paint
 
 ROUNDS = {"versions": 5}

@@ -11,19 +11,14 @@ import pytest
 from sklearn import metrics
 
 import quorate
-from quorate.api.functions import read
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.runtime import Runtime
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.schemas.errors import ConfigError
+from quorate import ConfigError
 from quorate.use.client_model import adapter_for
 from quorate.workers.execution import private_state
 from quorate.workers.scoring import evaluator
 from tests.support.embedded import ignore
 from tests.support.objectives import RecordedSite, command
+from tests.support.product import FileBlobs, Runtime, Wanted, plan, read, run_folder
+from tests.support.product import run as runs
 from tests.support.scenes import draw_scenes, scenes_experiment
 from tests.support.toys import paint
 

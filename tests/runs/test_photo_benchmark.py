@@ -12,7 +12,7 @@ from benchmarks.photos.experiments import Cell
 from benchmarks.photos.runner import Runner
 from benchmarks.photos.sets import sets_in
 from benchmarks.samples.catalogue import SAMPLES
-from quorate.data.encoding.features import Features
+from tests.support.product import Features
 from tests.support.toys import TOY, experiment, paint
 
 ROUNDS = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0}

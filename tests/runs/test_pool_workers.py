@@ -5,21 +5,18 @@ from itertools import cycle
 
 import pytest
 
-from quorate.api.functions import read
 from quorate.data.encoding import features
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.queues.bus import POOL
-from quorate.infra.runtime import Runtime
 from quorate.orchestrator.engine.effects import encoding
 from quorate.orchestrator.engine.effects.awaited_clients import NO_POOL_WORKER
 from quorate.orchestrator.storage.lease import Lease
-from quorate.schemas.causes import Cause
 from quorate.schemas.messages import TaskFailure
 from quorate.workers.execution import cache_filler
 from quorate.workers.execution.worker import Worker
 from tests.support.crashes import NEVER
 from tests.support.embedded import Fuse
 from tests.support.hospitals import BACKBONE, JOINT_ONLY, Bus, Federation, Trouble, painted
+from tests.support.product import Cause, FileBlobs, Runtime, read
 from tests.support.small_runs import events
 from tests.support.ticking import TickingClock
 from tests.support.toys import ToyBackbone

@@ -13,13 +13,13 @@ import pytest
 import torch
 from click.testing import CliRunner
 
-from quorate.cli.app import quorate as cli
 from quorate.infra.formats.safe_csv import csv_line
 from quorate.learning.inference.classifier import Answer, Classifier
 from quorate.use.predicting import given_images
 from quorate.use.predicting.rows import GroupAnswer
 from tests.support.dicom_files import dicom
 from tests.support.layouts import expand
+from tests.support.product import quorate as cli
 from tests.support.scans import scans
 from tests.support.serving import TOY, coloured, flag_by_colour, run
 from tests.support.toys import COLOURS

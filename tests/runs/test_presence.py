@@ -8,12 +8,10 @@ from typing import Any
 import pytest
 
 import quorate
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
-from quorate.orchestrator.storage.run_folder import Outcome
-from quorate.schemas.experiment import Experiment
 from tests.support.embedded import run
 from tests.support.objectives import command
+from tests.support.product import Experiment, Outcome, plan
 from tests.support.small_runs import SYNC, events, small
 from tests.support.toys import paint
 

@@ -12,19 +12,17 @@ from PIL import Image
 import quorate
 from quorate.api import site_checks
 from quorate.api.findings import Findings
-from quorate.api.functions import read
-from quorate.cli.app import quorate as cli
 from quorate.data.splitting.central_images import without_owned_tests
-from quorate.data.splitting.owners import read_images
 from quorate.data.splitting.run_split import Splitter
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.sites.status import SiteStatus
-from quorate.orchestrator.service.spool import Service, Spool
-from quorate.schemas.experiment import Data
+from quorate.orchestrator.service.spool import Service
 from quorate.schemas.from_events._image_sets import digests
 from quorate.schemas.scores.central_test import CENTRAL_TEST
 from tests.support.hospitals import BACKBONE, SITES, federated
 from tests.support.objectives import command
+from tests.support.product import Data, Spool, read, read_images
+from tests.support.product import quorate as cli
 from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import paint
 from tests.support.videos import film

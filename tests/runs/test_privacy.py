@@ -9,27 +9,23 @@ import pytest
 import torch
 from scipy import stats
 
-from quorate.compute.tensors import norm, unpack
+from quorate import AggregationError, ConfigError
+from quorate.compute.tensors import norm
 from quorate.learning.pipeline import read_label
 from quorate.learning.privacy import noise
 from quorate.orchestrator.audit.event_rules import History
 from quorate.orchestrator.engine.core.facts import UpdateRejected
 from quorate.orchestrator.engine.loop import Loop
-from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.privacy.budget import epsilon
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.privacy.masked_sum import unmasked_sum
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage.keys import sum_members
 from quorate.orchestrator.storage.lease import Lease
-from quorate.schemas.base import canonical
-from quorate.schemas.errors import AggregationError, ConfigError
-from quorate.schemas.messages import ClientResult
 from quorate.schemas.privacy import Terms
-from quorate.schemas.run_records import OpenTask
 from quorate.workers.privacy.protected_update import MASKED, SEALED
 from tests.support.crashes import assert_survives_crashes, counted_run, places
 from tests.support.embedded import Fuse, Killed, run, runtime, stopped
+from tests.support.product import ClientResult, KeyHolder, OpenTask, canonical, plan, read_experiment, unpack
 from tests.support.small_runs import SLOW, SYNC, events, small
 from tests.support.toys import paint
 

@@ -9,33 +9,37 @@ from typing import Any
 import pytest
 import torch
 
-from quorate.compute.tensors import fingerprint
+from quorate import StoreError
 from quorate.infra.clock import VirtualClock
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.runtime import Runtime
-from quorate.infra.state_store.state import FileState
 from quorate.infra.state_store.stream import FileStream
 from quorate.learning.privacy import masks
 from quorate.learning.privacy.centring import ONE
 from quorate.learning.privacy.private_head import GRADIENT, OFFSETS
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.run import execute
-from quorate.orchestrator.storage.commits import Commits
-from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.reports import _protection
 from quorate.schemas.disclosure import disclosures
-from quorate.schemas.errors import MaskRefused, StoreError
-from quorate.schemas.experiment import Data
-from quorate.schemas.messages import Description, Task
+from quorate.schemas.errors import MaskRefused
 from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
-from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
 from quorate.workers.privacy import answers
 from quorate.workers.privacy.protected_update import MASKED
 from tests.support.embedded import Fuse, Fused, Killed, ignore, run
 from tests.support.policies import site_data
 from tests.support.private_site import METHOD, PLUGINS, PRIVACY, ROUNDS, Hospital, folder
+from tests.support.product import (
+    Commits,
+    Data,
+    Description,
+    FileBlobs,
+    FileState,
+    KeyHolder,
+    Outcome,
+    Runtime,
+    Site,
+    Task,
+    fingerprint,
+    plan,
+)
 from tests.support.run_audit import whole
 from tests.support.small_runs import events, small
 from tests.support.toys import TOY, experiment, paint, table, written

@@ -7,27 +7,22 @@ import pytest
 from PIL import Image
 
 import quorate
+from quorate import ConfigError
 from quorate.api import site_checks
 from quorate.api.findings import Findings
-from quorate.api.functions import read
-from quorate.infra import settings
 from quorate.infra.sites.status import SiteStatus
-from quorate.infra.state_store.state import FileState
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.preflight import read_owners
 from quorate.orchestrator.experiment.privacy_price import expected_price
-from quorate.orchestrator.privacy.key_holder import KeyHolder
-from quorate.reports import _result, next_steps, run_document
-from quorate.schemas.errors import ConfigError
+from quorate.reports import _result, next_steps
 from quorate.schemas.events import StartedEvent
 from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores
 from quorate.schemas.site_terms import SiteTerms
 from quorate.status import live_page
 from quorate.status.snapshot import Snapshot
-from quorate.workers.governance.ledger import Ledger
 from tests.support.embedded import ignore, run
 from tests.support.hospitals import BACKBONE, SITES, Federation
+from tests.support.product import FileState, KeyHolder, Ledger, plan, read, run_document, settings
+from tests.support.product import run as runs
 from tests.support.toys import paint, table
 
 PRIVACY = {"epsilon": 3, "unit": "image"}

@@ -12,19 +12,16 @@ from PIL.PngImagePlugin import PngInfo
 from structlog.testing import capture_logs
 
 import quorate
-from quorate.data.images import Images
-from quorate.data.splitting.owners import read_images
 from quorate.data.splitting.private_units import private_units
 from quorate.data.splitting.run_split import Splitter
 from quorate.data.train_test_split import PARTS, with_independent_parts
-from quorate.infra import settings
 from quorate.learning.privacy.units import clipped_sum, training_groups
 from quorate.orchestrator.experiment.preflight import read_owners
-from quorate.schemas.experiment import Data
-from quorate.schemas.messages import Description
+from quorate.plugin import Images
 from quorate.workers.privacy.noisy_counts import weights_of_test_images
 from quorate.workers.privacy.usable_images import AS_ONE_OWNER
 from tests.support.private_site import Hospital, folder
+from tests.support.product import Data, Description, read_images, settings
 from tests.support.toys import experiment, paint, table
 
 

@@ -9,17 +9,12 @@ import pytest
 from celery.exceptions import SoftTimeLimitExceeded
 from PIL import Image
 
-from quorate.compute.tensors import pack, unpack
 from quorate.infra.state_store.stream import START
 from quorate.learning.privacy.accounting import least_noise
-from quorate.schemas.base import canonical
-from quorate.schemas.experiment import Data, Setting, SiteData
-from quorate.schemas.messages import BlobRef
-from quorate.schemas.policy import Policy
+from quorate.schemas.experiment import Setting, SiteData
 from quorate.schemas.privacy import Protection
 from quorate.schemas.splits import EarlierRun
-from quorate.workers.execution.site import Site
-from quorate.workers.governance.ledger import Ledger
+from tests.support.product import BlobRef, Data, Ledger, Policy, Site, canonical, pack, unpack
 from tests.support.toys import TOY, experiment, paint
 from tests.support.worker_bench import CLASSES, Bench
 

@@ -17,16 +17,13 @@ from quorate.infra.sites.events import read_event
 from quorate.infra.sites.status import SiteStatus
 from quorate.infra.state_store.stream import START
 from quorate.orchestrator.privacy import key_holder_client
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.privacy.key_holder_client import GREETING, RemoteKeyHolder
 from quorate.orchestrator.privacy.key_holder_server import KeyHolderServer
 from quorate.schemas.errors import ProtocolMismatch
-from quorate.schemas.messages import Description, Manifest
 from quorate.schemas.protocol import WIRE
-from quorate.workers.governance.kept_results import KeptResults
-from quorate.workers.governance.ledger import Ledger
 from tests.support.hospitals import Federation, Trouble, joint_only, painted, scripted
 from tests.support.messages import MANIFEST
+from tests.support.product import Description, KeptResults, KeyHolder, Ledger, Manifest
 from tests.support.site_federation import command, site_in
 from tests.support.small_runs import events
 from tests.support.worker_bench import Bench

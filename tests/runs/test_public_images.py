@@ -10,16 +10,13 @@ import numpy as np
 import pytest
 
 import quorate
+from quorate import AggregationError, ConfigError, DataError
 from quorate.data.public_images import read_public
-from quorate.data.reading.loader import read_folder
-from quorate.orchestrator.experiment.loader import read_experiment
-from quorate.orchestrator.storage.journal import read_journal
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import AggregationError, ConfigError, DataError
-from quorate.workers.governance.kept_results import KeptResults
+from quorate.plugin import Choice, read_folder
 from tests.support import embedded
 from tests.support.capabilities import as_nobody
 from tests.support.layouts import photos, run_init
+from tests.support.product import KeptResults, read_experiment, read_journal
 from tests.support.site_federation import Federation, command
 from tests.support.small_runs import SYNC, events, small
 from tests.support.toys import paint

@@ -16,11 +16,11 @@ import yaml
 from PIL import Image
 
 import quorate
+from quorate import ConfigError, DataError, LeaseLost, RunFailed
 from quorate.api import html
-from quorate.schemas.errors import ConfigError, DataError, LeaseLost, RunFailed
-from quorate.schemas.experiment import Experiment
 from tests.support import api_experiments
 from tests.support.api_experiments import TOY
+from tests.support.product import Experiment
 from tests.support.toys import ToyBackbone, paint
 
 

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.infra import settings
 from quorate.infra.site_access import UP_FOLDER, SiteAccess, write_environment
 from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.service import loop_process
-from quorate.orchestrator.service.spool import Ending, Service, Spool
+from quorate.orchestrator.service.spool import Ending, Service
 from tests.support.hospitals import BACKBONE
+from tests.support.product import Spool, settings
 from tests.support.toys import paint
 
 REDIS = "unix:///nowhere/redis.sock"

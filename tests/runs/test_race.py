@@ -14,11 +14,10 @@ from benchmarks.intervals import SEEDS, T
 from benchmarks.machine import here
 from benchmarks.point_data import DIM, Pixels, Points
 from benchmarks.race import Course, Race, Referee
-from quorate.learning.method import Examples
 from quorate.learning.methods.fedavg import FedAvg
 from quorate.learning.training import fit
-from quorate.schemas.base import Frozen
-from quorate.schemas.run_records import Event
+from quorate.plugin import Examples, Frozen
+from tests.support.product import Event
 
 TINY = {"owners": 8, "classes": 8, "per_class": 10}
 SMALL = {"in_flight": 4, "quorum": 4, "floor": 4, "grace_s": 0, "max_staleness": 0}

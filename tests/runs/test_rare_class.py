@@ -4,10 +4,10 @@ from statistics import fmean
 
 import pytest
 
-from quorate.api.functions import read
 from quorate.reports import _result, comparison
 from tests.support.embedded import run
 from tests.support.hospitals import BACKBONE, SITES, Federation
+from tests.support.product import read
 from tests.support.toys import paint
 
 

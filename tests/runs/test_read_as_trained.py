@@ -7,14 +7,10 @@ from pathlib import Path
 import pytest
 
 import quorate
+from quorate import ConfigError, DataError
 from quorate.data.reading.data_params import recipe_of
 from quorate.discovery.options import Question
-from quorate.discovery.reading import Choices
-from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.reports.evaluation_document import Typed, next_step, result
-from quorate.schemas.errors import ConfigError, DataError
-from quorate.schemas.experiment import Data
 from quorate.use.adapting.adaptation import adapt
 from quorate.use.labelled.for_model import labelled_for
 from quorate.use.labelled.source import model_names
@@ -23,6 +19,7 @@ from quorate.use.open_model import open_model
 from tests.support import toys
 from tests.support.api_experiments import TOY
 from tests.support.layouts import expand, photos, table
+from tests.support.product import Choices, Data, Wanted, run_folder
 from tests.support.site_federation import Federation, command
 from tests.support.toys import paint
 

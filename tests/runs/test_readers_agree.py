@@ -13,16 +13,15 @@ from unicodedata import normalize
 import numpy as np
 import pytest
 
+from quorate import DataError
 from quorate.data.reading.review_tables import review_columns
-from quorate.data.splitting.owners import read_images
 from quorate.discovery.propose.fields import PathFields
 from quorate.discovery.propose.groups import SUBJECT_PATTERNS
 from quorate.discovery.propose.layout_roles import group_pattern
-from quorate.schemas.errors import DataError
-from quorate.schemas.experiment import Data
 from quorate.use.predicting.group_names import by_pattern
 from tests.support.capabilities import needs_case
 from tests.support.layouts import expand, found, photos, table, texts
+from tests.support.product import Data, read_images
 from tests.support.scans import scans
 from tests.support.serving import TOY, run
 from tests.support.site_federation import command

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.state_store.state import FileState
-from quorate.schemas.causes import Reason, Stop
+from quorate.schemas.causes import Reason
 from tests.support.embedded import Killed
 from tests.support.four_sites import NARROW, images, joint
 from tests.support.hospitals import PENDING, REFUSES, Trouble
 from tests.support.masked_sites import demand_masks
+from tests.support.product import FileState, Stop
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.ticking import Crash, Work, assert_true_waits, ticking
 

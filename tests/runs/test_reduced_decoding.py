@@ -14,11 +14,10 @@ from PIL import Image
 
 import quorate
 from quorate.data.encoding.backbone_input import read_input
-from quorate.data.encoding.features import Features
 from quorate.learning.inference._from_bytes import pixels_of
-from quorate.models.open_clip import OpenClip
 from quorate.pixels.decoding_processes import DecodingProcesses
 from tests.support.mini_clip import save_with_inner_blocks
+from tests.support.product import Features, OpenClip
 from tests.support.small_runs import JOINT_ONLY
 
 LARGE, SMALL = Path("images/cat/0.jpg"), Path("images/cat/1.jpg")

@@ -10,12 +10,11 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.engine.effects import admission
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.base import Frozen
+from quorate.plugin import Frozen
 from tests.support.crashes import assert_survives_crashes, counted_run, facts, places
 from tests.support.embedded import Fuse, Killed, run
+from tests.support.product import Commits, FileBlobs
 from tests.support.small_runs import FEDBUFF, MODES, SLOW, SYNC, small
 from tests.support.sweeps import Sweep
 from tests.support.toys import paint

@@ -2,17 +2,15 @@
 
 import pytest
 
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.privacy import key_holder_client
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.privacy.key_holder_server import answer
 from quorate.orchestrator.run import execute
-from quorate.schemas.causes import Stop
 from quorate.schemas.errors import KeyHolderUnavailable
 from quorate.schemas.waiting import KEY_HOLDER
 from tests.support.four_sites import FOUR, images, joint
 from tests.support.hospitals import PENDING, Trouble
 from tests.support.masked_sites import demand_masks
+from tests.support.product import KeyHolder, Stop, plan
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.small_runs import events
 from tests.support.ticking import Crash, Work, ticking

@@ -11,15 +11,12 @@ from PIL import Image
 
 import quorate
 from quorate.orchestrator.experiment import starting_model
-from quorate.orchestrator.experiment.loader import read_experiment
-from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.splits import SplitRecord
-from quorate.use.export import model_card
 from tests.support.api_experiments import TOY, asked
 from tests.support.crashes import assert_survives_crashes
 from tests.support.findings import FINDINGS, LOGISTIC, write_table
 from tests.support.prepared import prepared
+from tests.support.product import model_card, read_experiment, read_journal, run_folder
 from tests.support.site_federation import Federation, command, ledger_of
 from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import experiment, paint, table

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.api.functions import read
-from quorate.infra.plugins import names, plugin_class
+from quorate import ConfigError
+from quorate.infra.plugins import plugin_class
 from quorate.learning import methods
-from quorate.schemas.errors import ConfigError
+from tests.support.product import names, read
 from tests.support.site_federation import command
 from tests.support.stripes import folder, model
 

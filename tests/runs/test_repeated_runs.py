@@ -8,12 +8,12 @@ import pytest
 from click.testing import CliRunner
 
 import quorate
-from quorate.cli.app import quorate as commands
-from quorate.data.encoding.features import Features
 from quorate.learning.setting import agree
 from quorate.schemas.experiment import Setting
 from quorate.workers.execution import freed_memory
 from quorate.workers.execution.resources import Resources
+from tests.support.product import Features
+from tests.support.product import quorate as commands
 from tests.support.serving import ROUNDS
 from tests.support.toys import experiment, paint
 

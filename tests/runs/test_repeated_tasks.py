@@ -7,20 +7,18 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import torch
 
-from quorate.compute.tensors import fingerprint, pack, unpack
 from quorate.learning.privacy.accounting import cost_of
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.privacy.masked_sum import sealed_seed
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.experiment import with_values
 from quorate.schemas.privacy import MaskRequest, Privacy, SecureAggregation
 from quorate.schemas.withdrawals import Withdrawn
 from quorate.workers.governance.gate import Gate
-from quorate.workers.governance.ledger import Ledger
 from quorate.workers.privacy.answers import Answers
 from quorate.workers.privacy.protected_update import MASKED, mask_terms
 from tests.support.embedded import Killed
 from tests.support.private_site import PRIVACY, Hospital, folder
+from tests.support.product import KeyHolder, Ledger, fingerprint, pack, unpack
 from tests.support.toys import TOY, paint
 from tests.support.worker_bench import CLASSES
 

@@ -3,11 +3,9 @@
 import json
 
 import quorate
-from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports import _joining
 from quorate.reports.document import Rows, Section
-from quorate.use.export import model_card
+from tests.support.product import model_card, read_journal, run_folder
 from tests.support.site_federation import TOY, command
 from tests.support.toys import paint
 

@@ -10,13 +10,11 @@ from click.testing import CliRunner
 from PIL import Image
 
 import quorate
-from quorate.cli.app import quorate as cli
+from quorate import ConfigError, DataError
 from quorate.orchestrator.monitoring import mlflow, prometheus
-from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports.html import pictures
-from quorate.schemas.errors import ConfigError, DataError
-from quorate.use.export import model_card
+from tests.support.product import model_card, read_journal, run_folder
+from tests.support.product import quorate as cli
 from tests.support.small_runs import SYNC, small
 from tests.support.toys import experiment
 from tests.support.tracking import images, tracked

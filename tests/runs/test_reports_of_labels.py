@@ -7,17 +7,17 @@ import pytest
 
 import quorate
 from quorate.infra.terminal.formatting import percent
-from quorate.reports import _labels, _result, run_document
+from quorate.reports import _labels, _result
 from quorate.reports.run_document import verdicts
 from quorate.reports.screen import HEIGHT
 from quorate.schemas.from_events import decline
-from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.scores._paired import Difference
 from quorate.schemas.scores.benefit import Change, Question
 from quorate.schemas.scores.headline import bounds
 from quorate.schemas.scores.intervals import Estimate
 from tests.support.findings import FINDINGS, LOGISTIC, Hospitals, write_table
 from tests.support.format_runs import printed
+from tests.support.product import Evaluations, run_document
 
 COLUMNS = {"north": FINDINGS, "south": FINDINGS[:2]}
 WEAK_AND_RARE = {"count": 200, "shares": (0.4, 0.1, 0.1), "contrast": 6}

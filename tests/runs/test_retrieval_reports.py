@@ -11,26 +11,19 @@ from PIL import Image
 from torch.nn.functional import normalize
 
 import quorate
-from quorate.api.functions import read
-from quorate.data.encoding.features import Features
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.plugins import load
-from quorate.infra.runtime import Runtime
+from quorate import ConfigError
 from quorate.infra.terminal.formatting import percent, stdout
 from quorate.learning.retrieval import recalls
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.outcome import summary, untested
-from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports import _result, site_results
 from quorate.schemas import disclosure
-from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events import retrieval
 from quorate.schemas.scores.untested import Untested
-from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.scoring import recalls as scoring
 from tests.support.embedded import ignore
 from tests.support.objectives import RecordedSite, command
+from tests.support.product import Features, FileBlobs, KeptResults, Runtime, load, plan, read, read_journal
+from tests.support.product import run as runs
 from tests.support.scenes import draw_scenes, scenes_experiment
 
 LONG = 7

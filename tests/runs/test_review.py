@@ -14,12 +14,11 @@ from sklearn.linear_model import Ridge
 from sklearn.model_selection import LeaveOneGroupOut, cross_val_predict
 
 import quorate
-from quorate.discovery.reading import Choices
+from quorate import ConfigError, DataError
 from quorate.learning.linear import left_out_scores as ridge
-from quorate.schemas.errors import ConfigError, DataError
-from quorate.use.labelled.source import read_labelled
 from quorate.use.review import suspects
 from tests.support.api_experiments import TOY, asked
+from tests.support.product import Choices, read_labelled
 from tests.support.reading import read_table
 from tests.support.site_federation import command, site_in
 from tests.support.toys import paint

@@ -11,16 +11,12 @@ import click
 import pytest
 import yaml
 
-from quorate.data.splitting.owners import read_owners
-from quorate.discovery.reading import Choices
+from quorate import ConfigError, DataError
 from quorate.infra.formats.yaml_files import read_mapping
-from quorate.orchestrator.experiment.loader import read_experiment
-from quorate.schemas.errors import ConfigError, DataError
-from quorate.schemas.experiment import Data
-from quorate.use.labelled.source import read_labelled
 from quorate.use.review import data_section, saved_file
 from tests.support.api_experiments import TOY, asked
 from tests.support.formats import assert_recorded
+from tests.support.product import Choices, Data, read_experiment, read_labelled, read_owners
 from tests.support.site_federation import command, site_in
 from tests.support.toys import paint
 

@@ -8,20 +8,17 @@ import pytest
 import yaml
 
 import quorate
-from quorate.data.splitting.owners import read_owners
 from quorate.data.splitting.split_gaps import review_counts
 from quorate.orchestrator.outcome import reviews
-from quorate.reports import evaluation_document, run_document, run_screen
+from quorate.reports import evaluation_document, run_screen
 from quorate.reports.run_document import verdicts
-from quorate.schemas.experiment import Data
-from quorate.schemas.messages import Description
 from quorate.schemas.scores.review import Review, ReviewCounts
-from quorate.use.export import model_card
 from tests.support import patients
 from tests.support.card_data import DESCRIBED, event, told
 from tests.support.findings import LOGISTIC, write_table
 from tests.support.late_site import go
 from tests.support.patients import boats_and_fish, draw, said, write_csv
+from tests.support.product import Data, Description, model_card, read_owners, run_document
 from tests.support.site_federation import TOY, Federation, site_in
 from tests.support.small_runs import JOINT_ONLY
 from tests.support.toys import paint

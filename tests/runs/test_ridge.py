@@ -5,13 +5,11 @@ from pathlib import Path
 import pytest
 import torch
 
-from quorate.learning.method import Client, Update
 from quorate.learning.methods._moments import HIGH
 from quorate.learning.methods.ridge import Ridge
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import ALL
+from quorate.plugin import Client, Update
 from tests.support.embedded import run, runtime
+from tests.support.product import ALL, Commits, Experiment
 from tests.support.toys import experiment, paint
 
 ROUNDS = {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0}

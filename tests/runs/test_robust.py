@@ -6,12 +6,11 @@ from pathlib import Path
 import pytest
 import torch
 
-from quorate.compute.tensors import Tensors
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.learning.orchestrator_plugins import KEPT
-from quorate.orchestrator.storage.commits import Commits
+from quorate.plugin import Tensors
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run
+from tests.support.product import Commits, FileBlobs
 from tests.support.small_runs import SLOW, SYNC, events, small
 from tests.support.sweeps import Sweep
 from tests.support.toys import paint

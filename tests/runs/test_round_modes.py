@@ -4,12 +4,11 @@ import json
 
 import pytest
 
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.straggler_policy import Reason
-from quorate.schemas.experiment import Experiment
 from quorate.schemas.migrations import experiments
 from quorate.schemas.rounds import KEPT_VERSIONS
 from tests.support.embedded import run
+from tests.support.product import Experiment, plan
 from tests.support.small_runs import events, small
 from tests.support.toys import paint
 

@@ -9,20 +9,16 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
+from quorate import BlobError, ConfigError
 from quorate.cli import runs
-from quorate.infra.settings import Settings
-from quorate.orchestrator.service.spool import Spool
-from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.reports import timeline_text
 from quorate.reports.run_catalog import RunCatalog
 from quorate.reports.timeline import TimelineBuilder
-from quorate.schemas.errors import BlobError, BlobUnavailable, ConfigError
-from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.timeline import RunTimeline
 from tests.support.catalog import archive
 from tests.support.crashes import counted_run
 from tests.support.embedded import Fuse, Killed, run, runtime
+from tests.support.product import BlobUnavailable, Experiment, Outcome, Settings, Spool, run_folder
 from tests.support.small_runs import QUORUM, SLOW, small
 from tests.support.sweeps import Sweep
 from tests.support.toys import paint

@@ -5,12 +5,12 @@ from math import inf
 
 import pytest
 
+from quorate import ConfigError
 from quorate.learning.privacy import share
 from quorate.orchestrator.audit.event_rules import History
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.errors import ConfigError
 from tests.support.four_sites import FOUR, GOALS, IMAGES, NARROW, four, images, joint, sites
 from tests.support.hospitals import SITES, Trouble, assert_sites_survive_crashes
+from tests.support.product import plan
 from tests.support.small_runs import events
 
 __all__ = ["images", "sites"]

@@ -5,13 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.audit.event_rules import History
 from quorate.orchestrator.engine.modes.same_members import SameMembers
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
-from quorate.workers.governance.kept_results import KeptResults
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR, NARROW, four, images, joint, sites
 from tests.support.hospitals import (
@@ -24,6 +21,7 @@ from tests.support.hospitals import (
     wake_seldom,
 )
 from tests.support.masked_sites import MASKS, demand_masks
+from tests.support.product import FileState, KeptResults, plan
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.small_runs import events
 

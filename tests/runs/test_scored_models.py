@@ -11,19 +11,20 @@ import pytest
 from starlette.testclient import TestClient
 
 import quorate
+from quorate import ConfigError
 from quorate.cli import serve
-from quorate.infra.plugins import names, plugin_class
+from quorate.infra.plugins import plugin_class
 from quorate.infra.terminal.formatting import percent
 from quorate.learning.inference.classifier import Classifier
 from quorate.learning.methods.local_only import LocalOnly
-from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports import next_steps
-from quorate.schemas.errors import ConfigError, ModelNotChosen
+from quorate.schemas.errors import ModelNotChosen
 from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.method_profile import profile_of
 from quorate.use.client_model import has_personal_models
 from quorate.use.export import _self_check
 from tests.support.label_check import as_at_sites
+from tests.support.product import names, read_journal
 from tests.support.site_federation import command
 from tests.support.toys import paint
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.schemas.errors import DataError
+from quorate import DataError
 from quorate.workers.scoring import alone
 from tests.support.chosen_images import NAMES, Row, batches, labelled
 from tests.support.objectives import command

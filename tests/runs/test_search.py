@@ -16,12 +16,12 @@ from click.testing import CliRunner
 from PIL import Image
 
 import quorate
-from quorate.cli.app import quorate as cli
 from quorate.models._clip import Clip
 from quorate.use.export import _self_check, bundle
 from tests.support import fork_server
 from tests.support.mini_clip import save_with_inner_blocks
 from tests.support.objectives import TEXTS, command
+from tests.support.product import quorate as cli
 from tests.support.scenes import draw_scenes, scenes_experiment
 from tests.support.serving import served
 from tests.support.site_federation import TOY, Federation

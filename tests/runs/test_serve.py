@@ -20,10 +20,8 @@ from open_inference.openapi import BadRequestError, InferenceRequest, NotFoundEr
 from open_inference.openapi.client import OpenInferenceClient
 from PIL import Image
 
-from quorate import __version__
-from quorate.cli.app import quorate as cli
+from quorate import ConfigError, QuorateError, __version__
 from quorate.pixels.decoding import FORMAT_NAMES
-from quorate.schemas.errors import ConfigError, QuorateError
 from quorate.use.serving import metrics as metrics_module
 from quorate.use.serving.access import check_exposure
 from quorate.use.serving.server import bound_socket
@@ -32,6 +30,7 @@ from tests.support.dicom_files import dicom
 from tests.support.fork_server import Forked, clean_environment
 from tests.support.mini_clip import mini
 from tests.support.odd_images import picture, saved
+from tests.support.product import quorate as cli
 from tests.support.serving import (
     HANGS_S,
     LIMITS,

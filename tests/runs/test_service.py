@@ -10,16 +10,15 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from quorate.cli.app import quorate
+from quorate import ConfigError
 from quorate.orchestrator.service import follower, loop_process
-from quorate.orchestrator.service.spool import Progress, Service, Spool, Submission
+from quorate.orchestrator.service.spool import Progress, Service, Submission
 from quorate.orchestrator.service.supervisor import FIRST_S, LONGEST_S, MAX_CRASHES, OUTAGE, Supervisor
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.run_records import Event
 from quorate.schemas.scores.headline import Headline
 from quorate.schemas.scores.intervals import share_of
 from tests.support.embedded import stopped
 from tests.support.hospitals import BACKBONE, SITES, federated
+from tests.support.product import Event, Spool, quorate
 from tests.support.small_runs import small
 from tests.support.toys import paint
 

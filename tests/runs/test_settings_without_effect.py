@@ -5,10 +5,10 @@ import torch
 from safetensors.torch import load_file
 
 import quorate
-from quorate.orchestrator.experiment.loader import plan
+from quorate import ConfigError
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.unused_keys import owner_count_warnings
-from quorate.schemas.errors import ConfigError
+from tests.support.product import plan
 from tests.support.site_federation import Federation
 from tests.support.toys import experiment
 

@@ -8,13 +8,11 @@ import pytest
 import yaml
 
 import quorate
-from quorate.api.functions import read
-from quorate.orchestrator.experiment.loader import read_experiment
-from quorate.orchestrator.storage import run_folder
-from quorate.schemas.errors import ConfigError
+from quorate import ConfigError
 from quorate.use.scoring import at_sites
 from tests.support.crashes import assert_survives_crashes
 from tests.support.findings import FINDINGS, LOGISTIC, Hospitals, draw, write_table
+from tests.support.product import read, read_experiment, run_folder
 from tests.support.site_federation import ledger_of
 from tests.support.small_runs import QUORUM, SLOW
 

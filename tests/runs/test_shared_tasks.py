@@ -5,13 +5,11 @@ from pathlib import Path
 import pytest
 import torch
 
-from quorate.orchestrator import run as runs
 from quorate.orchestrator.engine.effects import publisher
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.run_records import Event
 from tests.support.crashes import facts
 from tests.support.embedded import run, runtime
+from tests.support.product import Event, Experiment, plan
+from tests.support.product import run as runs
 from tests.support.small_runs import QUORUM, SLOW, SYNC, events, small
 from tests.support.toys import experiment, paint
 

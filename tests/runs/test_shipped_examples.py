@@ -10,8 +10,8 @@ import pytest
 
 import quorate
 from quorate.orchestrator.experiment.shipped import shipped_files
-from quorate.schemas.experiment import Data
 from tests.support.few_shapes import changes_of_example, read_example
+from tests.support.product import Data
 from tests.support.toys import paint, parquet
 
 VERSIONS = {"fedmd": 3}

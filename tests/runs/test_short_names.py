@@ -7,11 +7,11 @@ import pytest
 from click.testing import CliRunner
 
 import quorate
-from quorate.api.functions import read
-from quorate.cli.app import quorate as command
-from quorate.schemas.errors import ConfigError
+from quorate import ConfigError
 from quorate.schemas.from_events.short_names import owner_id, short_names, shortened
 from tests.support.layouts import photos
+from tests.support.product import quorate as command
+from tests.support.product import read
 
 IDS = ["line-0-0", "north-0"]
 BY_DOMAIN = {"partition": {"name": "by_domain"}}

@@ -7,19 +7,18 @@ import pytest
 import torch
 from pydantic import ValidationError
 
+from quorate import ConfigError
 from quorate.learning.local_steps import LocalSteps
-from quorate.learning.method import Examples
-from quorate.learning.training import Recipe, epochs, fit
+from quorate.learning.training import epochs, fit
 from quorate.orchestrator.engine.core import short_tasks
 from quorate.orchestrator.engine.core.facts import Timed
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.errors import ConfigError
+from quorate.plugin import Examples, Recipe
 from quorate.schemas.events import AcceptedEvent, of_type
-from quorate.schemas.messages import SHORTEST_SHARE, ClientResult, Portion
-from quorate.schemas.rounds import Rounds
-from quorate.schemas.run_records import OpenTask, Pace
+from quorate.schemas.messages import SHORTEST_SHARE, Portion
+from quorate.schemas.run_records import Pace
 from tests.support.four_sites import FOUR, IMAGES, four, images, joint
 from tests.support.hospitals import assert_sites_survive_crashes
+from tests.support.product import ClientResult, OpenTask, Rounds, plan
 from tests.support.states import applied, state_of
 
 __all__ = ["images"]

@@ -18,14 +18,11 @@ from typing import Any
 import pytest
 import yaml
 
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.report import Report
 from tests.support.crashes import facts
 from tests.support.embedded import run
 from tests.support.held_method import held
 from tests.support.long_run import ROOT, WITHIN_S, started
+from tests.support.product import Commits, Experiment, FileBlobs, Report
 from tests.support.run_audit import whole
 from tests.support.small_runs import EVERY_MODE, SYNC, in_mode, small
 from tests.support.toys import paint

@@ -10,12 +10,10 @@ import torch
 from PIL import Image
 
 import quorate
-from quorate.compute import device
-from quorate.compute.tensors import unpack
 from quorate.learning import training_device
-from quorate.schemas.run_records import Event
 from tests.support.chosen_model import with_shared_model
 from tests.support.objectives import ABLE, FOR_CLASSES, TEXTS
+from tests.support.product import Event, device, unpack
 from tests.support.protected_round import QUIET
 from tests.support.scenes import draw_scenes, scenes_experiment
 from tests.support.simulated_gpu import CUDA, simulated_gpu

@@ -13,27 +13,25 @@ from safetensors.numpy import load_file
 from structlog.testing import capture_logs
 
 import quorate
+from quorate import ConfigError
 from quorate.data.encoding import features
 from quorate.infra import activity
-from quorate.infra.state_store.state import FileState, claim_name
+from quorate.infra.state_store.state import claim_name
 from quorate.orchestrator.engine.effects import encoding
-from quorate.orchestrator.storage import run_folder
 from quorate.schemas.disclosure import AT_NOISE, DISCLOSURES, Kind, listed
-from quorate.schemas.errors import ConfigError, StillEncoding
-from quorate.schemas.experiment import Data, Experiment, SiteData
-from quorate.schemas.messages import Description, Split
-from quorate.use.export import model_card
+from quorate.schemas.errors import StillEncoding
+from quorate.schemas.experiment import SiteData
 from quorate.workers.execution import cache_filler, heartbeat
 from quorate.workers.execution import site as sites
 from quorate.workers.execution.failures import public_message
-from quorate.workers.execution.site import Site, claimed
+from quorate.workers.execution.site import claimed
 from quorate.workers.governance import _announcement
-from quorate.workers.governance.ledger import Ledger
 from quorate.workers.scoring.evaluator import Evaluator
 from tests.support.default_sites import NOISE, private
 from tests.support.hospitals import BACKBONE, SITES, Federation
 from tests.support.messages import DESCRIBE_TASK
 from tests.support.private_site import Hospital, folder
+from tests.support.product import Data, Description, Experiment, FileState, Ledger, Site, Split, model_card, run_folder
 from tests.support.site_federation import command
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.toys import COLOURS, TOY, paint

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 import pytest
 from structlog.testing import capture_logs
 
-from quorate.data.encoding.features import Features
 from quorate.infra import memory
-from quorate.schemas.base import Choice
+from quorate.plugin import Choice
 from quorate.workers.execution import site_capacity
 from tests.support.mini_clip import save_with_inner_blocks
+from tests.support.product import Features
 from tests.support.site_federation import Federation, ledger_of
 from tests.support.toys import paint
 

@@ -10,18 +10,15 @@ from types import SimpleNamespace
 import pytest
 
 from quorate.cli import owner_terminal
-from quorate.infra import settings
 from quorate.infra.terminal.formatting import percent
 from quorate.orchestrator.engine.effects.awaited_clients import for_key_holder, for_nobody
 from quorate.orchestrator.monitoring.site_notices import SiteNotices
 from quorate.reports import site_news, site_runs
 from quorate.reports.site_news import SiteNews
-from quorate.schemas.base import canonical
 from quorate.schemas.privacy import MaskRequest, Terms
 from quorate.schemas.withdrawals import final_line, pause_line, state_line
 from quorate.workers.governance import run_states
-from quorate.workers.governance.approvals import Approvals
-from quorate.workers.governance.kept_results import KeptResults
+from tests.support.product import Approvals, KeptResults, canonical, settings
 from tests.support.site_federation import Federation, command
 from tests.support.toys import experiment
 

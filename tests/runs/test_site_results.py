@@ -9,12 +9,10 @@ import pytest
 from PIL import Image
 
 import quorate
-from quorate.orchestrator.storage import run_folder
+from quorate import ConfigError
 from quorate.reports.site_results import own_scores
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
 from quorate.workers.governance import kept_results
-from quorate.workers.governance.kept_results import KeptResults
+from tests.support.product import Experiment, KeptResults, run_folder
 from tests.support.site_federation import DOMAINS, TOY, Federation, command, ledger_of
 from tests.support.toys import paint
 

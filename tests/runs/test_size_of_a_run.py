@@ -9,20 +9,18 @@ import torch
 import yaml
 
 import quorate
-from quorate.infra import memory, settings
+from quorate import ConfigError, WorkerFault
+from quorate.infra import memory
 from quorate.infra.sites import calls
-from quorate.learning.methods.logistic import Logistic
 from quorate.orchestrator.engine.effects import first_version
 from quorate.orchestrator.engine.effects.first_estimate import checked_estimate
 from quorate.orchestrator.experiment import fold_rules, preflight
 from quorate.orchestrator.experiment.estimate import SIGLIP_TOWER, Shapes, Tower, estimate, rounded
-from quorate.orchestrator.experiment.loader import plan, read_experiment
-from quorate.schemas.errors import ConfigError, WorkerFault
-from quorate.schemas.messages import Split
 from quorate.schemas.splits import EarlierRun
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site_result import split_of
 from tests.support.hospitals import JOINT_ONLY
+from tests.support.product import Logistic, Split, plan, read_experiment, settings
 from tests.support.site_federation import TOY, Federation, command
 from tests.support.toys import experiment, paint
 

@@ -2,11 +2,10 @@
 
 import pytest
 
-from quorate.learning.methods.logistic import Logistic
 from quorate.orchestrator.engine.core import stragglers
-from quorate.schemas.causes import Stop
 from tests.support.four_sites import images, joint  # noqa: F401
 from tests.support.hospitals import Federation
+from tests.support.product import Logistic, Stop
 
 FAST = (0.7, 0.2, 0.12, 0.06, 0.04)
 SLUGGISH = (0.25, 0.2, 0.12, 0.06, 0.04)

@@ -8,20 +8,14 @@ from math import inf
 
 import pytest
 
-from quorate.api.functions import read
-from quorate.learning.inference.adapter_file import read_adapter
 from quorate.orchestrator.engine.core.round_rule import share
-from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.snapshots import StoredRun
-from quorate.schemas.causes import Stop
-from quorate.schemas.messages import ALL, VISITORS
-from quorate.schemas.rounds import Rounds
-from quorate.workers.governance.ledger import Ledger
+from quorate.schemas.messages import VISITORS
 from tests.support import embedded
 from tests.support.four_sites import FOUR, joint
 from tests.support.hospitals import REFUSES, Federation, Trouble, assert_sites_survive_crashes
 from tests.support.planted_groups import CLIENTS, SYNC, TURNED, listed, planted
+from tests.support.product import ALL, Commits, Ledger, Rounds, Stop, read, read_adapter, run_folder
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.small_runs import SLOW, events
 from tests.support.stragglers import BACKBONE

@@ -8,10 +8,9 @@ import yaml
 
 from quorate import __version__
 from quorate.infra.access.key_folder import KeyFolder
-from quorate.infra.local.child_process import wait_for
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from tests.support.command_line import Quorate, cli, file, images
 from tests.support.fork_server import start
+from tests.support.product import KeyHolder, wait_for
 
 __all__ = ["cli", "file", "images"]
 

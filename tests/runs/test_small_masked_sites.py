@@ -6,11 +6,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from quorate.reports import run_document
-from quorate.schemas.experiment import Data
 from tests.support.chosen_images import Row, labelled
 from tests.support.hospitals import BACKBONE, SITES, Federation, joint_only
 from tests.support.masked_sites import enrolled
+from tests.support.product import Data, run_document
 from tests.support.site_federation import command
 
 CLASSES = ("basophil", "eosinophil", "lymphocyte", "monocyte", "neutrophil")

@@ -4,11 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import normalised, plan
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
+from quorate import ConfigError
+from quorate.orchestrator.experiment.loader import normalised
+from quorate.plugin import Choice
 from tests.support.embedded import Fuse, Killed, ignore, runtime
+from tests.support.product import plan
+from tests.support.product import run as runs
 from tests.support.small_runs import small
 from tests.support.toys import paint
 

@@ -5,25 +5,20 @@ from dataclasses import replace
 import pytest
 import torch
 
-from quorate.learning.setting import Setting
 from quorate.orchestrator.engine.effects import first_version, protected_rounds
 from quorate.orchestrator.experiment.capacity import too_large_to_unmask
 from quorate.orchestrator.experiment.estimate import Shapes
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.storage import kept_versions
+from quorate.plugin import Setting
 from quorate.reports import ledger_text
 from quorate.reports.timeline import TimelineBuilder
-from quorate.schemas.causes import Stop
 from quorate.schemas.events import StartedEvent
 from quorate.schemas.migrations import sums
-from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import SPLIT_NUMBERS, WIDTH
-from quorate.workers.governance.kept_results import KeptResults
-from quorate.workers.governance.ledger import Ledger
 from tests.support.embedded import Killed
 from tests.support.four_sites import HALFWAY, NARROW, images, joint, sites
+from tests.support.product import KeptResults, KeyHolder, Ledger, Policy, Stop, plan
 
 __all__ = ["images", "sites"]
 

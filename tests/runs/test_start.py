@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 
 from quorate.orchestrator.engine.effects import first_version
-from quorate.schemas.base import Choice
+from quorate.plugin import Choice
 from quorate.schemas.experiment import Model
-from quorate.schemas.messages import Split
 from tests.support.embedded import run
 from tests.support.late_site import LIES, Broker, Lie, described, go, unable
+from tests.support.product import Split
 from tests.support.small_runs import events, small
 from tests.support.toys import paint
 

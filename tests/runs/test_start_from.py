@@ -11,25 +11,21 @@ import torch
 from click.testing import CliRunner
 
 import quorate
-from quorate.cli.app import quorate as command
-from quorate.compute.tensors import Tensors, fingerprint
-from quorate.infra import settings
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.plugins import load
+from quorate import ConfigError
 from quorate.learning.inference.adapter_file import Adapter, flatten_groups
-from quorate.learning.method import SOLVER, Method, State
+from quorate.learning.method import SOLVER
 from quorate.orchestrator.experiment import preflight, starting_model
 from quorate.orchestrator.experiment.start_differences import Differences
-from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.run_folder import SPLIT, read_split
+from quorate.plugin import Choice, Method, State, Tensors
 from quorate.schemas.adapter import AdapterFacts
-from quorate.schemas.base import Choice, canonical
-from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
-from quorate.schemas.messages import ALL, VISITORS
+from quorate.schemas.messages import VISITORS
 from tests.support import embedded
 from tests.support.api_experiments import TOY, asked
 from tests.support.objectives import FOR_CLASSES
+from tests.support.product import ALL, FileBlobs, canonical, fingerprint, load, read_journal, settings
+from tests.support.product import quorate as command
 from tests.support.toys import experiment as toy_experiment
 from tests.support.toys import paint, setting
 

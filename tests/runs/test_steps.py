@@ -13,14 +13,10 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.runtime import Runtime
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.experiment import Experiment
 from tests.support.crashes import Snapshots, facts, places
 from tests.support.embedded import Fuse, Fused, Killed, ignore, runtime
+from tests.support.product import Commits, Experiment, Runtime, plan, run_folder
+from tests.support.product import run as runs
 from tests.support.run_audit import whole
 from tests.support.small_runs import EVERY_MODE, in_mode, small
 from tests.support.sweeps import Sweep

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 import quorate
+from quorate import ConfigError
 from quorate.orchestrator.storage.snapshots import not_stored
-from quorate.schemas.errors import ConfigError
 from tests.support.embedded import stopped
 from tests.support.site_federation import TOY, command
 from tests.support.toys import experiment, paint

@@ -8,16 +8,11 @@ from math import inf
 
 import pytest
 
-from quorate.api.functions import read
+from quorate import ConfigError
 from quorate.infra import plugins
-from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.engine.core.site_status import GONE_S, RETURN_S
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from quorate.schemas.base import canonical
-from quorate.schemas.causes import Stop
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import START_S, Experiment
+from quorate.schemas.experiment import START_S
 from quorate.schemas.migrations import experiments
 from quorate.workers.governance._run_files import has_seen_end
 from tests.support.embedded import Killed, run
@@ -33,6 +28,7 @@ from tests.support.hospitals import (
     scripted,
 )
 from tests.support.objectives import FOR_CLASSES
+from tests.support.product import Experiment, FileState, Stop, canonical, plan, read
 from tests.support.small_runs import PARAMS, events
 
 DEADLINE_S = 60

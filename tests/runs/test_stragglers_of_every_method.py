@@ -8,10 +8,9 @@ from itertools import pairwise
 
 import pytest
 
-from quorate.compute.tensors import fingerprint
-from quorate.infra.plugins import names
 from quorate.orchestrator.engine.core.site_status import GONE_S, RETURN_S
 from quorate.schemas.method_profile import profile_of
+from tests.support.product import fingerprint, names
 from tests.support.stragglers import FAST_S, LATEST_S, METHODS, OTHERS, SLOW_S, SOUTH, Trials, method_named
 
 WITH_ROUNDS = [name for name in names(METHODS) if (t := method_named(name).traits).trains and not t.pools]

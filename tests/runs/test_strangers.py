@@ -7,13 +7,11 @@ from pathlib import Path
 import pytest
 from pydantic import SecretStr
 
-from quorate.schemas.base import Choice
+from quorate.plugin import Choice
 from quorate.schemas.decisions import Asked, Joined
-from quorate.schemas.experiment import Data
-from quorate.schemas.messages import BlobRef, Description, Grant, Manifest, Split, UploadTarget
-from quorate.schemas.run_records import Event, OpenTask
-from quorate.workers.execution.site import Site
+from quorate.schemas.messages import Grant, UploadTarget
 from tests.support.policies import site_data
+from tests.support.product import BlobRef, Data, Description, Event, Manifest, OpenTask, Site, Split
 from tests.support.stage import Stage
 from tests.support.toys import COLOURS, TOY, experiment, paint, written
 from tests.support.worker_bench import Bench

@@ -12,15 +12,14 @@ from pathlib import Path
 import pytest
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
+from quorate import ConfigError
 from quorate.orchestrator.monitoring import tensorboard
-from quorate.orchestrator.storage.journal import read_journal
-from quorate.orchestrator.storage.run_folder import Outcome
-from quorate.schemas.errors import ConfigError
 from tests.support.call_counts import ctrl_c_at
 from tests.support.command_line import Quorate, cli
 from tests.support.embedded import run
 from tests.support.held_method import held
 from tests.support.long_run import long, started
+from tests.support.product import Outcome, read_journal
 from tests.support.small_runs import QUORUM, SLOW, small
 from tests.support.toys import paint
 

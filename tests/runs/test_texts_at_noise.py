@@ -8,22 +8,19 @@ import pytest
 import quorate
 from quorate.api import checks
 from quorate.api.findings import Findings
-from quorate.infra.settings import Settings
 from quorate.infra.sites.status import SiteStatus
 from quorate.learning.privacy.accounting import cost_of, epsilon_of
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.preflight import read_owners
 from quorate.orchestrator.experiment.privacy_price import expected_price
 from quorate.orchestrator.service import overview
-from quorate.orchestrator.service.spool import Spool
-from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas import waiting
 from quorate.schemas.disclosure import AT_NOISE, DISCLOSURES
 from quorate.schemas.site_terms import SiteTerms
 from quorate.workers.governance import _exposure
-from quorate.workers.governance.approvals import Approvals, experiment_hash
+from quorate.workers.governance.approvals import experiment_hash
 from tests.support.default_sites import NOISE, private
 from tests.support.hospitals import BACKBONE, SITES, Trouble
+from tests.support.product import Approvals, Settings, Spool, plan, read_journal
 from tests.support.site_federation import command, site_in
 from tests.support.ticking import TickingSites
 from tests.support.toys import COLOURS, paint, table

@@ -9,14 +9,12 @@ import torch
 from PIL import Image
 
 import quorate
-from quorate.compute.tensors import pack
+from quorate import ConfigError
 from quorate.reports.run_document import verdicts
-from quorate.schemas.errors import ConfigError, Refused
-from quorate.schemas.messages import ClientResult
-from quorate.schemas.policy import Policy
-from quorate.workers.execution.site import Site
+from quorate.schemas.errors import Refused
 from quorate.workers.governance.withheld_scores import allowed_part
 from quorate.workers.scoring import _own_models, _questions
+from tests.support.product import ClientResult, Policy, Site, pack
 from tests.support.site_federation import TOY, Federation, command, ledger_of, site_in
 from tests.support.toys import COLOURS, paint
 from tests.support.worker_bench import Bench

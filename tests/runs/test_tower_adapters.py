@@ -7,14 +7,12 @@ import torch
 from safetensors.torch import load_file
 
 import quorate
-from quorate.compute.tensors import Tensors, size
-from quorate.infra.plugins import load
+from quorate.compute.tensors import size
 from quorate.learning.adapters._image_tower import parameter_name
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
-from quorate.schemas.base import Choice
-from quorate.schemas.run_records import Event
+from quorate.plugin import Choice, Tensors
 from tests.support.embedded import run, runtime
+from tests.support.product import Event, load, plan
 from tests.support.small_runs import SYNC, small
 from tests.support.toys import experiment, paint
 

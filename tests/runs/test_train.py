@@ -10,9 +10,9 @@ from click.testing import CliRunner
 from torchvision.datasets import ImageFolder
 
 import quorate
-from quorate.cli.app import quorate as command
-from quorate.schemas.errors import ConfigError
+from quorate import ConfigError
 from tests.support.api_experiments import TOY
+from tests.support.product import quorate as command
 from tests.support.toys import COLOURS, paint
 
 QUICK: dict[str, Any] = {"model": TOY, "rounds": {"versions": 2}, "evaluate": {"alone": False}, "verbose": False}

@@ -6,11 +6,10 @@ import pytest
 
 from quorate.learning.methods.fedavg import FedAvg
 from quorate.learning.pipeline import read_label
-from quorate.schemas.base import digest
-from quorate.schemas.messages import Manifest
 from quorate.workers.execution import client_tasks
 from quorate.workers.execution._ready import result_of
 from quorate.workers.execution.client_tasks import ClientTask
+from tests.support.product import Manifest, digest
 from tests.support.site_federation import TOY, Federation
 
 PLUGIN = f"{__name__}:Outside"

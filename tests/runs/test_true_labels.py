@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 import quorate
-from quorate.schemas.errors import DataError
+from quorate import DataError
 from tests.support.api_experiments import TOY
 from tests.support.site_federation import command
 from tests.support.toys import COLOURS, paint

@@ -17,30 +17,34 @@ from scipy.stats import norm
 from structlog.testing import capture_logs
 
 import quorate
+from quorate import ConfigError
 from quorate.api import checks
 from quorate.api.findings import Findings
-from quorate.api.functions import read
-from quorate.cli.app import quorate as program
-from quorate.data.splitting.owners import owners_of, read_images
+from quorate.data.splitting.owners import owners_of
 from quorate.discovery.show import private_run
-from quorate.infra import settings
-from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.experiment.refused_changes import changed_keys
 from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.service import submission
-from quorate.orchestrator.service.spool import Spool
-from quorate.orchestrator.storage import run_folder
 from quorate.reports import run_screen
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Data
 from quorate.schemas.scores.headline import REASONS, bounds
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.status import live_page, run_rows
 from quorate.status.snapshot import Snapshot
-from quorate.use.export import model_card
 from quorate.workers.privacy.weak_units import Promise, WeakUnits
 from tests.support.hospitals import BACKBONE, SITES, Federation
 from tests.support.policies import site_data
+from tests.support.product import (
+    Data,
+    Spool,
+    model_card,
+    plan,
+    read,
+    read_experiment,
+    read_images,
+    run_folder,
+    settings,
+)
+from tests.support.product import quorate as program
 from tests.support.toys import paint, table
 
 PRIVACY = {"epsilon": 3, "unit": "image"}

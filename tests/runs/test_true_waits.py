@@ -18,24 +18,20 @@ import pytest
 from click.testing import CliRunner
 from rich.console import Console
 
-from quorate.cli.app import quorate
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.keyring import LiveKeyring
-from quorate.infra.settings import Settings
 from quorate.infra.sites.events import SiteEvent
 from quorate.infra.sites.status import SiteStatus
-from quorate.infra.state_store.state import DISK, HUNG, FileState, hang_beat
-from quorate.orchestrator.experiment.loader import plan
+from quorate.infra.state_store.state import DISK, HUNG, hang_beat
 from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.outcome import pace
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder
 from quorate.orchestrator.privacy.key_holder_server import answer
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.service import loop_process
 from quorate.orchestrator.service.loop_process import Feed
-from quorate.orchestrator.service.spool import Job, Service, Spool, Submission
+from quorate.orchestrator.service.spool import Job, Service, Submission
 from quorate.orchestrator.storage import lease, outages
 from quorate.orchestrator.storage.waiting import save_waiting
 from quorate.schemas.errors import KeyHolderUnavailable
@@ -46,6 +42,7 @@ from tests.support.embedded import Killed
 from tests.support.four_sites import FOUR, NARROW, images, joint
 from tests.support.hospitals import PENDING, Trouble
 from tests.support.masked_sites import demand_masks
+from tests.support.product import FileState, KeyHolder, Settings, Spool, plan, quorate
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.small_runs import events
 from tests.support.ticking import Crash, TickingBus, TickingSites, Work, assert_true_waits, ticking

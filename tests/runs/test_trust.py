@@ -13,16 +13,12 @@ from PIL import Image
 import quorate
 from quorate.learning.linear.own_model import OutOfTime
 from quorate.orchestrator.outcome._trust import trust_at
-from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage._deletion import site_files
-from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.kept_versions import evaluations_up_to, journal
-from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.use.export import model_card
-from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.scoring import _copy_search
 from tests.support.hospitals import JOINT_ONLY
 from tests.support.label_check import as_at_sites
+from tests.support.product import Evaluations, KeptResults, model_card, read_journal, run_folder
 from tests.support.site_federation import TOY, Federation, command
 from tests.support.toys import paint
 

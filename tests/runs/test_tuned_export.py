@@ -15,20 +15,17 @@ from safetensors.torch import load_file
 from torch._subclasses import FakeTensorMode
 
 import quorate
-from quorate.compute.tensors import fingerprint
-from quorate.data.encoding.features import Features
-from quorate.infra.plugins import load
 from quorate.learning.inference.adapter_file import Adapter
 from quorate.learning.inference.classifier import _setting, attached
 from quorate.learning.setting import agree
 from quorate.schemas.adapter import PERSONAL, AdapterFacts
-from quorate.schemas.messages import ALL
 from quorate.use.export import decoding_copy, tuned_files
 from quorate.use.export._self_check import _take_copied_modules
 from tests.support.formats import assert_recorded, shape_of
 from tests.support.medical_clips import save_biomedclip, save_medsiglip
 from tests.support.objectives import command
 from tests.support.odd_images import picture, png
+from tests.support.product import ALL, Features, fingerprint, load
 from tests.support.toys import paint
 from tests.support.transformers_clip import save_clip
 

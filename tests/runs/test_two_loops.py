@@ -8,24 +8,19 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.object_store.blobs import FileBlobs
+from quorate import LeaseLost
 from quorate.infra.queues.bus import LocalBus
-from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.stream import Entry, FileStream
-from quorate.orchestrator import run as runs
 from quorate.orchestrator.engine.core.decide.training import training_tasks
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import keys
-from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.decisions import Asked
-from quorate.schemas.errors import BlobMissing, LeaseLost
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import BlobRef
+from quorate.schemas.errors import BlobMissing
 from quorate.workers.execution.worker import Worker
 from tests.support import embedded
 from tests.support.crashes import facts
 from tests.support.embedded import Killed, ignore
 from tests.support.hand_loop import HandLoop
+from tests.support.product import BlobRef, Commits, Experiment, FileBlobs, Runtime, keys, plan
+from tests.support.product import run as runs
 from tests.support.run_audit import whole
 from tests.support.small_runs import MODES, small
 from tests.support.stage import Stage

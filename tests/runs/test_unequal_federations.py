@@ -15,11 +15,9 @@ import pytest
 from PIL import Image
 
 import quorate
-from quorate.learning.inference.adapter_file import read_adapter
-from quorate.orchestrator.storage.journal import read_journal
-from quorate.reports import _result, run_document
+from quorate.reports import _result
 from quorate.schemas.from_events.short_names import short_names_in, shortened
-from quorate.use.export import model_card
+from tests.support.product import model_card, read_adapter, read_journal, run_document
 from tests.support.toys import COLOURS
 
 RARE, FRESH = "defect", 100

@@ -7,7 +7,7 @@ import pytest
 
 import quorate
 from quorate.orchestrator.experiment.starting_model import earlier_run
-from quorate.orchestrator.storage import run_folder
+from tests.support.product import run_folder
 from tests.support.site_federation import Federation
 from tests.support.toys import experiment, paint
 

@@ -5,12 +5,13 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.reports import _result, as_markdown, run_document
+from quorate.reports import _result, as_markdown
 from quorate.reports.run_document import verdicts
 from quorate.schemas.scores.untested import Gaps, SiteTest, Untested
 from tests.support.findings import LOGISTIC
 from tests.support.findings import draw as draw_findings
 from tests.support.patients import BY_PATIENT, boats_and_fish, draw, experiment, said, write_csv
+from tests.support.product import run_document
 from tests.support.site_federation import Federation, site_in
 
 ONE_FOLD = "star cannot be tested: it has all its images in one fold"

@@ -7,21 +7,20 @@ from pathlib import Path
 import pytest
 import torch
 
-from quorate.compute.tensors import metadata, pack, unpack
+from quorate import CodecError
+from quorate.compute.tensors import metadata
 from quorate.infra.object_store import blobs
 from quorate.learning.codecs.raw import Raw
 from quorate.learning.pipeline import Label
 from quorate.learning.update_stack import Row, open_stack, read_labels, write_stack
 from quorate.orchestrator.engine.core.decide import training
 from quorate.orchestrator.engine.effects import stacks
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
-from quorate.orchestrator.storage import keys
-from quorate.schemas.errors import CodecError
 from quorate.workers.execution import client_tasks
 from tests.support import late_site
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import ignore, run, runtime, stopped
+from tests.support.product import keys, pack, plan, unpack
 from tests.support.small_runs import FEDBUFF, SYNC, events, small
 from tests.support.toys import paint
 

@@ -14,14 +14,13 @@ from PIL import Image
 from sklearn import metrics
 
 import quorate
+from quorate import ConfigError
 from quorate.data.label_matrix import label_matrix
-from quorate.discovery.reading import Choices
 from quorate.learning.inference import onnx_model
-from quorate.schemas.errors import ConfigError
 from quorate.use import open_model
-from quorate.use.labelled.source import read_labelled
 from quorate.use.review import suspects
 from tests.support.mini_clip import save_with_inner_blocks
+from tests.support.product import Choices, read_labelled
 from tests.support.serving import served
 from tests.support.site_federation import command
 

@@ -5,12 +5,11 @@ from pathlib import Path
 import pytest
 import torch
 
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.learning.methods.user_centric import MIXING, PROBED, mixing
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.messages import ALL, VISITORS
+from quorate.schemas.messages import VISITORS
 from tests.support.embedded import run
 from tests.support.planted_groups import CLIENTS, MODES, SYNC, listed, mean, planted
+from tests.support.product import ALL, Commits, FileBlobs
 from tests.support.small_runs import events
 
 __all__ = ["listed"]  # a fixture

@@ -6,17 +6,13 @@ from math import inf
 
 import pytest
 
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.engine.effects import lost_tasks
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
-from quorate.orchestrator.storage.commits import Commits, JournalReader
-from quorate.schemas.causes import Cause
-from quorate.schemas.messages import ALL
-from quorate.schemas.rounds import Rounds
-from quorate.schemas.run_records import OpenTask, Round
+from quorate.orchestrator.storage.commits import JournalReader
+from quorate.schemas.run_records import Round
 from tests.support import embedded
 from tests.support.hospitals import PENDING, Federation, Trouble, federated, painted
+from tests.support.product import ALL, Cause, Commits, FileBlobs, OpenTask, Rounds, plan
 from tests.support.small_runs import small
 from tests.support.states import state_of
 from tests.support.toys import paint

@@ -13,40 +13,48 @@ from rich.console import Console
 from quorate.cli.report import report
 from quorate.cli.runs import runs
 from quorate.infra.clock import VirtualClock
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.settings import Settings
-from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.engine.core.facts import Heartbeats
 from quorate.orchestrator.engine.core.groups import Roster
 from quorate.orchestrator.engine.core.site_status import busy_sites
 from quorate.orchestrator.engine.core.state import TaskNotes
 from quorate.orchestrator.engine.effects import awaited_clients, encoding
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.monitoring.progress_display import SITES_EVERY_S, ProgressDisplay
 from quorate.orchestrator.monitoring.prometheus import Metrics
 from quorate.orchestrator.monitoring.scalars import Scalars
 from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder
 from quorate.orchestrator.service.loop_process import Feed
-from quorate.orchestrator.service.spool import Spool, Submission
-from quorate.orchestrator.storage import keys
+from quorate.orchestrator.service.spool import Submission
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.waiting import save_waiting
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.activity import Activity
-from quorate.schemas.causes import Cause, Stop
-from quorate.schemas.errors import StoreUnavailable
 from quorate.schemas.events import STARTS_ANEW, first
-from quorate.schemas.messages import ALL, Description, Split
 from quorate.schemas.privacy import MaskRequest, Terms
-from quorate.schemas.rounds import Rounds
-from quorate.schemas.run_records import Event, OpenTask, Round
+from quorate.schemas.run_records import Round
 from quorate.schemas.waiting import LASTING_S, TRUE_S, WaitingEvent
 from quorate.status import run_rows
 from quorate.status.live_page import render
 from quorate.status.snapshot import Snapshots
 from tests.support.embedded import Killed
 from tests.support.hospitals import federated
+from tests.support.product import (
+    ALL,
+    Cause,
+    Description,
+    Event,
+    FileBlobs,
+    FileState,
+    OpenTask,
+    Rounds,
+    Settings,
+    Split,
+    Spool,
+    Stop,
+    StoreUnavailable,
+    keys,
+    plan,
+)
 from tests.support.slow_encoder import as_written, images, with_slow_south
 from tests.support.small_runs import events
 from tests.support.states import applied, set_site, state_of

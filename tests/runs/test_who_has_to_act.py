@@ -18,31 +18,27 @@ from rich.console import Console
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.disk.disk_space import room_if_full
 from quorate.infra.queues.redis_sent_tasks import RedisSentTasks
-from quorate.infra.settings import Settings
 from quorate.infra.site_access import UP_FOLDER, write_environment
 from quorate.infra.sites import status
 from quorate.orchestrator.engine.core.facts import Heard
 from quorate.orchestrator.engine.effects import awaited_clients
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring.actions import actions
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.orchestrator.monitoring.prometheus import Metrics
 from quorate.orchestrator.service import follower, overview, supervisor
 from quorate.orchestrator.service.loop_process import Feed
-from quorate.orchestrator.service.spool import Ending, Progress, Spool, Submission
+from quorate.orchestrator.service.spool import Ending, Progress, Submission
 from quorate.orchestrator.storage.lease import Lease
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT
 from quorate.reports import site_runs
 from quorate.schemas.decisions import Started
 from quorate.schemas.errors import Refused
-from quorate.schemas.messages import Manifest
-from quorate.schemas.run_records import Event, OpenTask
 from quorate.schemas.site_records import ApprovalRequest
 from quorate.schemas.waiting import Trouble
 from quorate.schemas.withdrawals import state_line
 from quorate.workers.execution.failures import task_failure
 from quorate.workers.governance import run_states
-from quorate.workers.governance.approvals import Approvals, experiment_hash
+from quorate.workers.governance.approvals import experiment_hash
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.summary import summary
 from tests.support import toys
@@ -52,6 +48,7 @@ from tests.support.hospitals import PENDING, federated, painted
 from tests.support.hospitals import Federation as Hospitals
 from tests.support.hospitals import Trouble as Failing
 from tests.support.policies import site_data
+from tests.support.product import Approvals, Event, Manifest, OpenTask, Settings, Spool, plan
 from tests.support.site_federation import Federation, command, site_in
 from tests.support.states import applied, set_site, state_of
 

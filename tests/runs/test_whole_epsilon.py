@@ -8,11 +8,11 @@ import pytest
 
 import quorate
 from quorate.learning.privacy.accounting import cost_of, epsilon_of
-from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.storage.journal import FILE, read_journal
+from quorate.orchestrator.storage.journal import FILE
 from quorate.orchestrator.storage.whole_privacy import composed, of_model
 from quorate.schemas.privacy import Guarantee, rounded_up
 from tests.support.objectives import command
+from tests.support.product import read_journal, run_folder
 from tests.support.site_federation import Federation
 from tests.support.toys import experiment, paint
 

@@ -8,10 +8,8 @@ from math import inf
 import pytest
 from structlog.testing import capture_logs
 
-from quorate.api.functions import read
 from quorate.infra import activity
 from quorate.infra.queues.bus import SentTasks
-from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.engine.core.facts import Heartbeats
 from quorate.orchestrator.engine.core.site_status import BUSY_S, OFFLINE_S, busy_sites
 from quorate.orchestrator.engine.effects import awaited_clients
@@ -19,16 +17,13 @@ from quorate.orchestrator.engine.effects.liveness import LivenessMonitor
 from quorate.orchestrator.storage.lease import Lease
 from quorate.reports.ledger_text import heading
 from quorate.reports.site_runs import open_runs
-from quorate.schemas.causes import Cause
-from quorate.schemas.errors import StoreUnavailable
-from quorate.schemas.run_records import OpenTask
 from quorate.schemas.withdrawals import SentTask
 from quorate.workers.execution import heartbeat, withdrawal
-from quorate.workers.governance.ledger import Ledger
 from tests.support.embedded import Killed
 from tests.support.hospitals import BACKBONE, JOINT_ONLY, SITES, Bus, Federation, Trouble, painted
 from tests.support.messages import DESCRIBE_TASK
 from tests.support.observing import observe, state_at_sites
+from tests.support.product import Cause, FileState, Ledger, OpenTask, StoreUnavailable, read
 from tests.support.small_runs import events
 
 BY_DEADLINE = {"min_updates": 0, "keep_latest": False}

@@ -8,10 +8,9 @@ import pytest
 from huggingface_hub import constants
 
 import quorate
-from quorate.infra import settings
+from quorate import ConfigError
 from quorate.models import _recommended
-from quorate.models.open_clip import OpenClip
-from quorate.schemas.errors import ConfigError
+from tests.support.product import OpenClip, settings
 from tests.support.site_federation import Federation, command, site_in
 from tests.support.transformers_clip import save_clip
 

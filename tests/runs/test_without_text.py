@@ -14,18 +14,14 @@ import yaml
 from PIL import Image
 
 import quorate
-from quorate.api.functions import read
-from quorate.infra.plugins import names
+from quorate import ConfigError, QuorateError
 from quorate.learning.methods.fedclip import FedClip
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.plugin import Backbone, Frozen, Plugin
-from quorate.schemas.errors import ConfigError, QuorateError
 from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores
 from quorate.use.open_model import open_model
 from tests.support.hospitals import SITES, Federation
 from tests.support.image_models import save_of_timm, save_of_transformers
+from tests.support.product import Wanted, names, plan, read, run_folder
 from tests.support.serving import served
 from tests.support.site_federation import command
 from tests.support.toys import COLOURS, paint

@@ -5,13 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.errors import ConfigError, SettingsError
-from quorate.schemas.messages import BlobRef
+from quorate import ConfigError, SettingsError
 from tests.support.crashes import facts
 from tests.support.embedded import Fuse, Killed, ignore, run, runtime
+from tests.support.product import BlobRef, FileBlobs, plan
+from tests.support.product import run as runs
 from tests.support.small_runs import small
 from tests.support.toys import paint
 

@@ -6,18 +6,16 @@ import pytest
 import torch
 
 import quorate
-from quorate.learning.method import Client
 from quorate.learning.methods._moments import mean_and_covariance, symmetric
-from quorate.learning.methods.logistic import Logistic
 from quorate.learning.privacy import last_bits
 from quorate.learning.privacy.wide import WideScale
-from quorate.orchestrator.storage import run_folder
+from quorate.plugin import Client
 from quorate.reports import run_screen
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
-from quorate.use.export import model_card
 from tests.support import card_data
 from tests.support.four_sites import NARROW, images, joint, sites
 from tests.support.objectives import command
+from tests.support.product import Logistic, model_card, run_folder
 
 __all__ = ["images", "sites"]
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import click
 
-from quorate.cli.app import quorate
+from tests.support.product import quorate
 
 HERE = Path(__file__).parent
 

@@ -12,14 +12,13 @@ import pytest
 import redis
 from click.testing import CliRunner
 
-from quorate.cli.app import quorate
+from quorate import ConfigError, StoreError
 from quorate.infra.access.keyring import LiveKeyring
 from quorate.infra.access.permissions import inbox
 from quorate.infra.access.signatures import WorkerKey
 from quorate.infra.access.signed_stream import ANSWERS_PER_S, SignedStream
 from quorate.infra.access.worker_stores import Inbox, SiteState
 from quorate.infra.clock import WallClock
-from quorate.infra.local.free_ports import free_port
 from quorate.infra.local.local_servers import start_redis, valkey
 from quorate.infra.queues.bus import KEYS, queue
 from quorate.infra.queues.celery_bus import CeleryBus
@@ -27,15 +26,14 @@ from quorate.infra.state_store.redis_state import RedisState, client
 from quorate.infra.state_store.redis_stream import RedisStream
 from quorate.infra.state_store.stream import REFUSED, START, Entry, SignedEntry
 from quorate.orchestrator.engine.effects.liveness import LivenessMonitor
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.outages import warn_once
-from quorate.schemas.errors import BusError, ConfigError, StoreError
-from quorate.schemas.run_records import OpenTask
+from quorate.schemas.errors import BusError
 from quorate.workers.celery_worker import Process
 from tests.stack.servers import needed
 from tests.stack.sites import exported
 from tests.support.messages import DESCRIBE_TASK
+from tests.support.product import OpenTask, free_port, plan, quorate
 from tests.support.toys import experiment
 
 QUEUE, INBOX, STREAM = "quorate:bus:quorate.site.clinic", inbox("clinic", "r"), "quorate:run:{r}:stream"

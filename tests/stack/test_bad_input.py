@@ -14,17 +14,12 @@ from pathlib import Path
 import pytest
 import redis
 
+from quorate import SettingsError
 from quorate.infra.celery_app import TASK, make_app
-from quorate.infra.local.child_process import Child, wait_for
-from quorate.infra.local.local_servers import S3, Redis, start_redis
+from quorate.infra.local.local_servers import start_redis
 from quorate.infra.queues.bus import KEYS, POOL
-from quorate.infra.runtime import connect, connect_blobs
+from quorate.infra.runtime import connect_blobs
 from quorate.infra.state_store.redis_state import key
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.errors import SettingsError
-from quorate.schemas.report import Report
 from tests.stack.servers import GUEST, environment, settings
 from tests.stack.sites import small_file
 from tests.support import fork_server
@@ -33,6 +28,8 @@ from tests.support.fork_server import start
 from tests.support.messages import FAILURE, MANIFEST
 from tests.support.messages import TASK as A_TASK
 from tests.support.mutations import mutants, noise
+from tests.support.product import S3, Child, Commits, Redis, Report, connect, plan, wait_for
+from tests.support.product import run as runs
 from tests.support.run_audit import whole
 from tests.support.toys import experiment, paint
 

@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.infra.local.free_ports import free_port
 from tests.stack.public_coordinator import Coordinator, ready
 from tests.stack.servers import eventually, needs_haproxy
 from tests.support.four_sites import FOUR
 from tests.support.growing_sites import grow
+from tests.support.product import free_port
 from tests.support.up_process import up
 
 pytestmark = pytest.mark.timeout(1200)

@@ -11,12 +11,11 @@ import psutil
 import pytest
 
 from quorate.cli.key_holder import DEFAULT_FOLDER
-from quorate.infra.local.free_ports import free_port
-from quorate.orchestrator.service.spool import FOLDER, Spool
-from quorate.workers.governance.ledger import Ledger
+from quorate.orchestrator.service.spool import FOLDER
 from tests.stack.public_coordinator import Coordinator, ready
 from tests.stack.servers import eventually, needs_haproxy
 from tests.stack.small_disk import fill, small_disk
+from tests.support.product import Ledger, Spool, free_port
 from tests.support.site_federation import ledger_of
 from tests.support.site_images import write_site_images
 from tests.support.up_process import up

@@ -14,12 +14,13 @@ import pytest
 
 from quorate.infra.local import weed_volumes
 from quorate.infra.local.disk_watch import DiskWatch
-from quorate.infra.local.local_servers import S3, minio, start_redis, start_s3, valkey, weed
+from quorate.infra.local.local_servers import minio, start_redis, start_s3, valkey, weed
 from quorate.infra.object_store import s3_blobs
 from quorate.infra.object_store.s3_blobs import S3Blobs
 from quorate.infra.site_access import UP_FOLDER, write_environment
 from quorate.infra.state_store.redis_state import client
 from tests.stack.servers import environment, eventually, needed
+from tests.support.product import S3
 from tests.support.site_federation import command
 
 SUMS, UPDATE, LOST, OTHER = (os.urandom(4096) for _ in range(4))

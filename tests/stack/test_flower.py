@@ -15,13 +15,13 @@ from playwright.sync_api import Browser, HttpCredentials, Page, ViewportSize, ex
 
 from quorate.data.shapes import generator
 from quorate.infra.runtime import connect_blobs
-from quorate.infra.settings import Settings
 from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.privacy import MaskRequest, Terms
 from tests.stack.servers import HANGS_S, asked_to_tell, eventually
 from tests.stack.sites import exported
 from tests.support.fork_server import Forked
+from tests.support.product import Settings
 from tests.support.stack_commands import CLI, output_of
 from tests.support.up_process import said, up
 

@@ -12,14 +12,13 @@ import urllib3
 from playwright.sync_api import Browser, expect
 
 from quorate.infra.clock import WallClock
-from quorate.infra.local.child_process import start, wait_for
-from quorate.infra.local.free_ports import free_port
+from quorate.infra.local.child_process import start
 from quorate.infra.local.local_flower import Flower
-from quorate.infra.local.local_servers import Redis, answers
+from quorate.infra.local.local_servers import answers
 from quorate.infra.queues.celery_bus import CeleryBus
-from quorate.schemas.run_records import OpenTask
 from tests.stack.servers import HANGS_S, eventually
 from tests.stack.tls import certificate
+from tests.support.product import OpenTask, Redis, free_port, wait_for
 
 LOGIN = urllib3.make_headers(basic_auth="ops:pw")
 

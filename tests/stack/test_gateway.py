@@ -22,10 +22,7 @@ from playwright.sync_api import Browser, Page, expect
 from quorate.cli.key_holder import DEFAULT_FOLDER
 from quorate.infra.access.keyring import read_keyring
 from quorate.infra.access.permissions import inbox
-from quorate.infra.local.child_process import Child
-from quorate.infra.local.free_ports import free_port
 from quorate.infra.local.local_servers import weed
-from quorate.infra.runtime import connect
 from quorate.infra.settings import read
 from quorate.infra.site_access import read_environment
 from quorate.infra.sites._classes import TERMS, announce_terms
@@ -35,11 +32,7 @@ from quorate.infra.sites.invitation import read_invitation
 from quorate.infra.sites.joining import CREDENTIALS, JOIN, NewKey, check_connection
 from quorate.infra.sites.status import site_statuses
 from quorate.infra.state_store.redis_state import client
-from quorate.orchestrator.privacy.key_holder import KeyHolder
-from quorate.orchestrator.service.spool import FOLDER, Spool
-from quorate.schemas.base import canonical
-from quorate.schemas.causes import Stop
-from quorate.schemas.errors import StoreUnavailable
+from quorate.orchestrator.service.spool import FOLDER
 from quorate.schemas.experiment import Setting
 from quorate.schemas.protocol import WIRE
 from quorate.schemas.site_terms import SiteTerms
@@ -49,6 +42,7 @@ from tests.stack.processes import Process, sessions
 from tests.stack.public_coordinator import Coordinator, ready
 from tests.stack.servers import HANGS_S, eventually, needed, needs_haproxy, refusing_writes
 from tests.stack.sites import exported
+from tests.support.product import Child, KeyHolder, Spool, Stop, StoreUnavailable, canonical, connect, free_port
 from tests.support.site_federation import ledger_of
 from tests.support.site_images import write_site_images
 from tests.support.toys import Office, written

@@ -16,8 +16,7 @@ from uuid import uuid4
 import pytest
 
 from quorate.infra.local import local_servers
-from quorate.infra.local.child_process import start, wait_for
-from quorate.infra.local.free_ports import free_port
+from quorate.infra.local.child_process import start
 from quorate.infra.network import tls
 from quorate.infra.object_store import blobs as worker
 from quorate.infra.object_store import presigned
@@ -26,11 +25,11 @@ from quorate.infra.object_store.s3_blobs import S3Blobs
 from quorate.infra.object_store.s3_signing import Signer
 from quorate.infra.sites.address import HostPort
 from quorate.infra.sites.gateway import HEALTH, Gateway
-from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import put_once
 from quorate.schemas.errors import BlobCorrupt, BlobExists
 from quorate.schemas.messages import Grant
 from tests.stack.servers import needed, needs_haproxy
+from tests.support.product import free_port, keys, wait_for
 
 UPDATE = keys.upload("joint", "updates", "v0-north-0", 1, "north")
 ONCE = {"if-none-match": "*"}

@@ -11,20 +11,19 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from quorate.infra.local.local_servers import S3, Redis
+from quorate import SettingsError
 from quorate.infra.network import proxy
 from quorate.infra.object_store import presigned
-from quorate.infra.runtime import connect, connect_blobs
+from quorate.infra.runtime import connect_blobs
 from quorate.infra.settings import read
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.errors import BlobUnavailable, SettingsError
 from quorate.workers import celery_worker
 from tests.stack.proxy import Door
 from tests.stack.servers import settings
 from tests.stack.sites import start_site, wait_until_ready
 from tests.stack.tls import TlsDoor, certificate, relay
 from tests.support.embedded import ignore
+from tests.support.product import S3, BlobUnavailable, Redis, connect, plan
+from tests.support.product import run as runs
 from tests.support.toys import experiment
 
 Routes = dict[str, Callable[[], socket.socket]]

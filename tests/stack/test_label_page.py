@@ -15,14 +15,14 @@ import pytest
 from PIL import Image
 from playwright.sync_api import expect
 
-from quorate.data.encoding.features import Features
-from quorate.schemas.errors import StoreError
+from quorate import StoreError
 from quorate.use.labelling import learner
 from quorate.use.labelling.log_file import LogFile
 from tests.stack.browser import WITHIN_S
 from tests.stack.servers import eventually
 from tests.support.fork_server import Forked, clean_environment
 from tests.support.label_page import answers_in, numbered, served
+from tests.support.product import Features
 from tests.support.site_federation import command
 from tests.support.toys import COLOURS, paint
 

@@ -5,13 +5,10 @@ from pathlib import Path
 
 import yaml
 
-from quorate.infra.local.child_process import Child, wait_for
-from quorate.infra.local.local_servers import S3, Redis
-from quorate.infra.runtime import connect
-from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.run_records import Commit
 from tests.stack.servers import environment, settings
 from tests.support.fork_server import start
+from tests.support.product import S3, Child, Commits, Redis, connect, wait_for
 from tests.support.run_audit import whole
 from tests.support.toys import paint
 

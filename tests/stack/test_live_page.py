@@ -12,13 +12,13 @@ import urllib3
 import yaml
 from playwright.sync_api import Browser, Page, expect
 
-from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.site_access import read_environment
 from tests.stack.orders import Orders
 from tests.stack.processes import frozen
 from tests.stack.servers import HANGS_S, eventually
 from tests.support.fork_server import run, start
 from tests.support.hospitals import BACKBONE
+from tests.support.product import Child, wait_for
 from tests.support.toys import paint
 from tests.support.up_process import said, up
 

@@ -17,18 +17,17 @@ import pytest
 import redis
 import yaml
 
-from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.local.free_ports import free_ports
-from quorate.infra.local.local_servers import S3, Redis, answers
+from quorate.infra.local.local_servers import answers
 from quorate.infra.runtime import connect_blobs
 from quorate.orchestrator.monitoring.actions import Kind
-from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.lease import LEASE_S
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.from_events.timeline import RunTimeline
 from tests.stack.servers import HANGS_S, environment, eventually, needed, settings
 from tests.support import dashboard
 from tests.support.fork_server import start
+from tests.support.product import S3, Child, Commits, Redis, wait_for
 from tests.support.run_audit import whole
 from tests.support.toys import paint
 

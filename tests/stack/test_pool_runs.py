@@ -9,8 +9,8 @@ import pytest
 import yaml
 
 import quorate as api
+from quorate import Cancelled
 from quorate.infra.local.local_servers import s3_program, valkey
-from quorate.schemas.errors import Cancelled
 from tests.stack.servers import needed, without_forks
 from tests.support.api_experiments import experiment
 from tests.support.stack_commands import ROOT, quorate, up

@@ -11,12 +11,11 @@ import pytest
 import urllib3
 from pydantic import SecretStr
 
+from quorate import BlobError, SettingsError, StoreError
 from quorate.infra.clock import WallClock
-from quorate.infra.local.local_servers import S3, Redis
 from quorate.infra.object_store import blobs as worker
-from quorate.infra.object_store.blobs import BlobStore, FileBlobs, upload_target
+from quorate.infra.object_store.blobs import BlobStore, upload_target
 from quorate.infra.runtime import connect_blobs
-from quorate.infra.settings import Settings
 from quorate.infra.state_store.redis_state import RedisState, client
 from quorate.infra.state_store.redis_state import key as redis_key
 from quorate.infra.state_store.redis_stream import RedisStream
@@ -24,14 +23,10 @@ from quorate.infra.state_store.state import StateStore
 from quorate.infra.state_store.stream import START, Stream
 from quorate.orchestrator.storage import lease as lease_module
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
-from quorate.schemas.errors import (
-    BlobError,
-    GrantRefused,
-    SettingsError,
-    StoreError,
-)
+from quorate.schemas.errors import GrantRefused
 from quorate.schemas.messages import Grant
 from tests.stack.servers import eventually
+from tests.support.product import S3, FileBlobs, Redis, Settings
 from tests.support.slow_blobs import SlowBlobs
 from tests.support.store_contracts import TestBlobs, TestState, TestStream, key, run, stream_clock
 

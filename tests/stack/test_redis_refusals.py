@@ -9,13 +9,12 @@ import pytest
 import redis
 
 from quorate.infra.clock import WallClock
-from quorate.infra.local.local_servers import S3, Redis
 from quorate.infra.queues.celery_bus import CeleryBus
-from quorate.infra.runtime import connect
 from quorate.infra.state_store.redis_state import RedisState, client
 from quorate.infra.state_store.redis_stream import RedisStream
-from quorate.schemas.errors import BusError, StoreUnavailable
+from quorate.schemas.errors import BusError
 from tests.stack.servers import eventually, settings
+from tests.support.product import S3, Redis, StoreUnavailable, connect
 from tests.support.toys import Office, experiment
 
 LONG = "local t = redis.call('TIME')[1] while redis.call('TIME')[1] - t < 120 do end return 1"

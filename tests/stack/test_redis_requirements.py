@@ -11,24 +11,22 @@ from urllib.parse import quote
 
 import pytest
 
+from quorate import QuorateError, SettingsError
 from quorate.infra.access.permissions import user_name
 from quorate.infra.clock import WallClock
 from quorate.infra.local.child_process import start
-from quorate.infra.local.free_ports import free_port
 from quorate.infra.network.redis_urls import sentinels_of
-from quorate.infra.runtime import connect
-from quorate.infra.settings import Settings
 from quorate.infra.sites.address import HostPort
 from quorate.infra.sites.gateway import Gateway, moving_target
 from quorate.infra.state_store.redis_sentinel import primary_of
 from quorate.infra.state_store.redis_state import RedisState, key
 from quorate.infra.state_store.redis_stream import RedisStream
 from quorate.infra.state_store.stream import position
-from quorate.schemas.errors import QuorateError, SettingsError
 from tests.stack.replicas import NAME, PASSWORD, Server, Watched, start_sentinel
 from tests.stack.servers import eventually, needs_haproxy
 from tests.stack.sites import CLI, small_file
 from tests.support.fork_server import run
+from tests.support.product import Settings, connect, free_port
 
 NO_INFO = "user default on nopass ~* +@all -info"
 SENTINEL_USER = (

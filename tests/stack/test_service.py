@@ -6,16 +6,11 @@ from pathlib import Path
 
 import yaml
 
-from quorate.infra.local.child_process import Child, wait_for
-from quorate.infra.local.free_ports import free_port
-from quorate.infra.local.local_servers import S3, Redis
-from quorate.infra.runtime import connect
-from quorate.orchestrator.service.spool import FOLDER, Spool
-from quorate.orchestrator.storage.commits import Commits
-from quorate.workers.governance.approvals import Approvals
+from quorate.orchestrator.service.spool import FOLDER
 from tests.stack.servers import environment, settings
 from tests.support.fork_server import ROOT, clean_environment, run, start
 from tests.support.hospitals import BACKBONE, painted
+from tests.support.product import S3, Approvals, Child, Commits, Redis, Spool, connect, free_port, wait_for
 from tests.support.run_audit import whole
 
 CLI = [sys.executable, "-m", "quorate"]

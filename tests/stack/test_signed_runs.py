@@ -11,24 +11,19 @@ import pytest
 from quorate.infra.access.permissions import inbox
 from quorate.infra.access.signatures import WorkerKey
 from quorate.infra.access.worker_stores import Inbox
-from quorate.infra.local.child_process import Child, wait_for
-from quorate.infra.runtime import connect
-from quorate.infra.settings import Settings
 from quorate.infra.sites._classes import CLASSES, TERMS
 from quorate.infra.sites.events import EVENTS, MODEL
 from quorate.infra.state_store.redis_state import client
 from quorate.learning.standardised import OF_EMBEDDING
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.messages import ClientResult, Manifest, TaskFailure, to_loop
-from quorate.schemas.run_records import Event
+from quorate.schemas.messages import TaskFailure, to_loop
 from tests.stack.servers import HANGS_S, eventually
 from tests.stack.sites import CLI, exported, small_file, start_site, wait_until_ready
 from tests.support.embedded import ignore
 from tests.support.fork_server import run
 from tests.support.messages import DESCRIBE_TASK
+from tests.support.product import Child, ClientResult, Commits, Event, Manifest, Settings, connect, plan, wait_for
+from tests.support.product import run as runs
 from tests.support.run_audit import whole
 from tests.support.toys import experiment
 from tests.support.up_process import up

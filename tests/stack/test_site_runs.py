@@ -12,12 +12,9 @@ import pytest
 import yaml
 from safetensors.numpy import load
 
-from quorate.infra.local.child_process import wait_for
-from quorate.infra.local.local_servers import S3, Redis
-from quorate.infra.runtime import connect
-from quorate.orchestrator.storage.commits import Commits
 from tests.stack.servers import environment, settings
 from tests.support.fork_server import start
+from tests.support.product import S3, Commits, Redis, connect, wait_for
 from tests.support.stack_commands import CLI, ROOT, WITHIN_S, quorate
 from tests.support.toys import paint
 

@@ -16,19 +16,14 @@ import pytest
 import torch
 from torch import nn
 
-from quorate.infra.local.child_process import Child, wait_for
-from quorate.infra.local.local_servers import S3, Redis
-from quorate.infra.runtime import connect
 from quorate.learning.methods.fedclip import FedClip
-from quorate.learning.setting import Setting
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage.run_folder import Outcome
-from quorate.schemas.run_records import Event
+from quorate.plugin import Setting
 from tests.stack.proxy import CHUNK, Door
 from tests.stack.servers import environment, eventually, settings
 from tests.support.embedded import ignore
 from tests.support.fork_server import start
+from tests.support.product import S3, Child, Event, Outcome, Redis, connect, plan, wait_for
+from tests.support.product import run as runs
 from tests.support.toys import experiment, paint
 
 ROOT = Path(__file__).parents[2]

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.local.free_ports import free_port
-from quorate.infra.local.local_servers import S3, minio, start_redis, start_s3, valkey, weed
+from quorate.infra.local.local_servers import minio, start_redis, start_s3, valkey, weed
 from quorate.infra.local.weed_security import CERTIFICATE
 from quorate.infra.object_store.s3_blobs import S3Blobs
 from quorate.infra.sites.certificates import shared_certificate
 from tests.stack.listeners import Address, listeners
 from tests.stack.servers import HANGS_S, eventually, needed
+from tests.support.product import S3, free_port
 
 KEY, SUMS = "runs/jan/sums", b"the sums of north"
 GRPC = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"

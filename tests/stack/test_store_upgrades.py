@@ -8,14 +8,15 @@ from typing import Any
 
 import pytest
 
+from quorate import BlobError, ConfigError, SettingsError
 from quorate.infra.local._store_move import move_to_seaweedfs, runs_on_minio
 from quorate.infra.local.free_ports import free_ports
-from quorate.infra.local.local_servers import S3, minio, start_s3, weed
+from quorate.infra.local.local_servers import minio, start_s3, weed
 from quorate.infra.object_store.s3_blobs import S3Blobs
 from quorate.infra.site_access import read_environment
-from quorate.schemas.errors import BlobError, ConfigError, SettingsError
 from tests.stack.listeners import listeners
 from tests.stack.servers import needed, needs_haproxy
+from tests.support.product import S3
 from tests.support.site_federation import command
 from tests.support.up_process import said, up
 

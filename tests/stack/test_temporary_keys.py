@@ -7,12 +7,12 @@ import pytest
 from minio import MinioAdmin
 from minio.credentials import AssumeRoleProvider, StaticProvider
 
-from quorate.infra import settings
-from quorate.infra.local.local_servers import S3, minio
+from quorate.infra.local.local_servers import minio
 from quorate.infra.object_store import blobs, s3_keys
 from quorate.infra.runtime import connect_blobs
 from quorate.schemas.errors import GrantRefused
 from tests.stack.servers import needed
+from tests.support.product import S3, settings
 
 NAMES = ("ACCESS_KEY", "SECRET_KEY", "SESSION_TOKEN")
 

@@ -11,21 +11,17 @@ from urllib.parse import urlsplit
 import pytest
 from urllib3.exceptions import HTTPError
 
-from quorate.infra.local.child_process import Child, wait_for
-from quorate.infra.local.local_servers import S3, Redis
+from quorate import SettingsError
 from quorate.infra.object_store import presigned
-from quorate.infra.runtime import connect, connect_blobs, connect_worker
-from quorate.infra.settings import Settings
-from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage.commits import Commits
+from quorate.infra.runtime import connect_blobs, connect_worker
 from quorate.orchestrator.storage.outages import with_retries
-from quorate.schemas.errors import BlobUnavailable, SettingsError
 from quorate.workers import celery_worker
 from tests.stack.servers import environment, settings
 from tests.stack.tls import TlsDoor, certificate
 from tests.support.embedded import ignore, run
 from tests.support.fork_server import start
+from tests.support.product import S3, BlobUnavailable, Child, Commits, Redis, Settings, connect, plan, wait_for
+from tests.support.product import run as runs
 from tests.support.run_audit import whole
 from tests.support.toys import experiment, paint
 

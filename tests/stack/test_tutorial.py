@@ -25,7 +25,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.infra.local.child_process import start
 from quorate.infra.local.local_servers import s3_program, valkey
 from quorate.infra.sites.gateway import haproxy
 from quorate.models._recommended import REVISION, SIGLIP
@@ -33,6 +33,7 @@ from tests.stack.network import HUB_NAME, Host, network
 from tests.stack.servers import eventually, needed, needs_haproxy
 from tests.support import fork_server
 from tests.support.own_certificate import issue
+from tests.support.product import Child, wait_for
 
 pytestmark = pytest.mark.timeout(2400)
 DOCS = Path(__file__).parents[2] / "docs"

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 import urllib3
 
-from quorate.infra.local.free_ports import free_port, free_ports
+from quorate.infra.local.free_ports import free_ports
 from quorate.infra.local.local_flower import Flower
-from quorate.infra.local.local_servers import Redis
 from quorate.infra.site_access import site_access
 from tests.stack.processes import sessions
 from tests.stack.servers import HANGS_S, eventually
+from tests.support.product import Redis, free_port
 from tests.support.up_process import UP, WITHIN_S, said, up
 
 

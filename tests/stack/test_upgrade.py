@@ -13,12 +13,11 @@ from pathlib import Path
 import pytest
 
 from quorate import __version__
-from quorate.infra.local.child_process import wait_for
-from quorate.infra.local.free_ports import free_port
 from quorate.infra.local.local_servers import minio, valkey
 from tests.stack.processes import Process
 from tests.stack.servers import eventually, needed, needs_haproxy
 from tests.support.fork_server import run, start
+from tests.support.product import free_port, wait_for
 from tests.support.site_images import write_site_images
 from tests.support.toys import paint
 

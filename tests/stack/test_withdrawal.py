@@ -9,15 +9,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.queues.bus import KEYS, queue
-from quorate.infra.runtime import connect
-from quorate.infra.settings import Settings
 from quorate.infra.state_store.redis_state import client
-from quorate.orchestrator.storage.commits import Commits
 from quorate.reports.site_runs import open_runs
 from quorate.schemas.withdrawals import MARKS, mark_id
-from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.run_states import RunNotice, ending_of
 from tests.stack.orders import Orders
 from tests.stack.processes import Process
@@ -26,6 +21,7 @@ from tests.stack.sites import CLI, ROOT, exported, start_site, wait_until_ready
 from tests.support.fork_server import run, start
 from tests.support.hospitals import BACKBONE
 from tests.support.messages import DESCRIBE_TASK
+from tests.support.product import Child, Commits, Ledger, Settings, connect, wait_for
 from tests.support.run_audit import whole
 from tests.support.toys import paint
 from tests.support.up_process import up

@@ -17,20 +17,17 @@ import pytest
 import redis
 import urllib3
 
+from quorate import ConfigError, StoreError
 from quorate.infra.celery_app import TASK, make_app
 from quorate.infra.clock import WallClock
-from quorate.infra.local.child_process import Child, wait_for
-from quorate.infra.local.free_ports import free_port
 from quorate.infra.local.local_flower import Flower
-from quorate.infra.local.local_servers import S3, Redis, answers, start_redis
+from quorate.infra.local.local_servers import answers, start_redis
 from quorate.infra.queues.bus import KEYS, LARGEST, POOL
 from quorate.infra.queues.celery_bus import CeleryBus
-from quorate.infra.runtime import Runtime, connect
 from quorate.infra.state_store.stream import START, Entry
-from quorate.schemas.base import canonical
-from quorate.schemas.errors import BusError, ConfigError, StoreError
-from quorate.schemas.experiment import Data, Experiment, Setting
-from quorate.schemas.messages import ClientSlot, Description, Manifest, Task, TaskFailure
+from quorate.schemas.errors import BusError
+from quorate.schemas.experiment import Setting
+from quorate.schemas.messages import ClientSlot, TaskFailure
 from quorate.workers import celery_worker
 from tests.stack.processes import frozen, sessions
 from tests.stack.servers import (
@@ -44,6 +41,21 @@ from tests.stack.servers import (
     without_forks,
 )
 from tests.support.fork_server import start
+from tests.support.product import (
+    S3,
+    Child,
+    Data,
+    Description,
+    Experiment,
+    Manifest,
+    Redis,
+    Runtime,
+    Task,
+    canonical,
+    connect,
+    free_port,
+    wait_for,
+)
 from tests.support.toys import Office, experiment, paint
 
 

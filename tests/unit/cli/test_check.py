@@ -8,8 +8,8 @@ import yaml
 from PIL import Image
 
 from quorate.api import findings
-from quorate.cli.app import quorate
 from tests.support.capabilities import needs_raw_names
+from tests.support.product import quorate
 from tests.support.toys import paint
 
 

@@ -4,7 +4,8 @@ import re
 
 from click.testing import CliRunner
 
-from quorate.cli.app import COMMANDS, quorate
+from quorate.cli.app import COMMANDS
+from tests.support.product import quorate
 
 
 def test_each_command_has_one_line_under_a_heading() -> None:

@@ -6,11 +6,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from quorate.infra.plugins import names
 from quorate.orchestrator.experiment import plugin_list
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from quorate.schemas.experiment import Experiment
 from tests.support.command_line import Quorate, assert_mistake, cli, file, images
+from tests.support.product import Experiment, names
 from tests.support.toys import ToyBackbone
 
 __all__ = ["cli", "file", "images"]

@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 
 import quorate
+from quorate import ConfigError
 from quorate.orchestrator.outcome import summary
-from quorate.orchestrator.storage import run_folder
-from quorate.schemas.errors import ConfigError
 from tests.support.command_line import Quorate, cli
+from tests.support.product import run_folder
 from tests.support.summary_events import STARTED, make_event
 from tests.support.toys import written
 

@@ -10,16 +10,15 @@ from unittest.mock import MagicMock, patch
 import pytest
 import yaml
 
+from quorate import QuorateError
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.permissions import inbox
-from quorate.infra.local.free_ports import free_port
 from quorate.infra.sites import gateway, joining
 from quorate.infra.sites.certificates import check_certificate
 from quorate.infra.sites.invitation import read_invitation
 from quorate.orchestrator.experiment.privacy_price import rough_cost
 from quorate.schemas.disclosure import DISCLOSURES, MOST_REVEALING, Kind, disclosures
-from quorate.schemas.errors import QuorateError
-from quorate.schemas.policy import WHAT_OTHERS_LEARN, Policy
+from quorate.schemas.policy import WHAT_OTHERS_LEARN
 from quorate.workers.governance.site_file import read_site_file
 from quorate.workers.governance.summary import class_warnings
 from tests.support.invited_site import (  # noqa: F401
@@ -35,6 +34,7 @@ from tests.support.invited_site import (  # noqa: F401
     told,
     worker,
 )
+from tests.support.product import Policy, free_port
 from tests.support.site_images import write_site_images
 
 NEW_KEY = joining.NewKey(answer_key="0" * 64, password_sha256="1" * 64).model_dump_json()

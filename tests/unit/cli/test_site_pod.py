@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from quorate import ConfigError, DataError
 from quorate.cli import _containers
 from quorate.cli.compose import site_pod
 from quorate.infra.disk.file_locks import locked
 from quorate.infra.sites import joining
 from quorate.infra.sites.invitation import Invitation
-from quorate.schemas.errors import ConfigError, DataError, StoreUnavailable
-from quorate.schemas.policy import Policy
 from quorate.workers.governance.site_file import SITE_FILE, read_site_file
+from tests.support.product import Policy, StoreUnavailable
 from tests.support.site_images import write_site_images
 
 ENROLMENT = f"key_holder: {{public_key: '{'ab' * 32}', tokens: {{north: '{'cd' * 32}'}}}}\n"

@@ -8,7 +8,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from quorate.api.gpu_check.trials import clients_of, side_on
 from quorate.compute.fused_attention import fused_attention
 from quorate.learning.adapters import _image_tower
-from quorate.schemas.base import Choice
+from quorate.plugin import Choice
 from tests.support import toys
 from tests.support.simulated_gpu import CUDA, simulated_gpu
 

@@ -8,10 +8,9 @@ from pathlib import Path
 import pytest
 import torch
 
-from quorate.compute import device
-from quorate.infra import settings
-from quorate.schemas.errors import SettingsError
+from quorate import SettingsError
 from quorate.workers import celery_worker
+from tests.support.product import device, settings
 
 pytestmark = pytest.mark.gpu
 NO_DRIVER = "Found no NVIDIA driver on your system"

@@ -9,14 +9,14 @@ import pytest
 import torch
 from PIL import Image
 
-from quorate.compute.tensors import generator
+from quorate import DataError
 from quorate.data.encoding import features, lazy_images, prefetch
 from quorate.data.encoding.augmentation import Augmentation
 from quorate.data.encoding.backbone_input import read_input
 from quorate.data.encoding.lazy_images import LazyImages, in_batches
 from quorate.data.encoding.tensor_cache import TensorCache
 from quorate.models.tiny import Tiny
-from quorate.schemas.errors import DataError
+from tests.support.product import generator
 from tests.support.toys import paint
 from tests.support.up_process import eventually
 

@@ -8,12 +8,11 @@ from pathlib import Path
 import pytest
 import torch
 
-from quorate.cli.app import quorate
+from quorate import ConfigError
 from quorate.cli.cache import Kept, read_cache, to_delete
-from quorate.data.encoding.features import Features
 from quorate.data.feature_cache.claims import EncodingClaims
 from quorate.data.feature_cache.sqlite_store import SqliteStore
-from quorate.schemas.errors import ConfigError
+from tests.support.product import Features, quorate
 from tests.support.toys import ToyBackbone, paint
 
 DAY_S = 86_400

@@ -5,8 +5,8 @@ import random
 import pytest
 from structlog.testing import capture_logs
 
+from quorate import StoreError
 from quorate.data.feature_cache.sqlite_store import SqliteStore
-from quorate.schemas.errors import StoreError
 
 PAGE = 4096
 SIZE = 500

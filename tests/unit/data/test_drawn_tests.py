@@ -8,13 +8,12 @@ import pytest
 
 from quorate.data.image_copies import with_copies
 from quorate.data.selection import labels_tested
-from quorate.data.splitting.owners import read_images
 from quorate.data.splitting.run_split import Splitter
-from quorate.schemas.experiment import Data
 from quorate.schemas.from_events.label_origins import LabelOrigins, label_origins
 from quorate.use.labelling.batches import ACTIVE, OPEN, TEST, RandomOrder, batch_for_test
 from quorate.workers.execution.site_result import split_of
 from tests.support.chosen_images import NAMES, Row, batches, labelled
+from tests.support.product import Data, read_images
 
 CACHE = Path("cache")
 COLUMNS = "path,label,group,selection"

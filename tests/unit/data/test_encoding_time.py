@@ -10,14 +10,13 @@ import torch
 from quorate.api import checks
 from quorate.data.encoding import encoding_progress, features
 from quorate.data.encoding.encoding_progress import Progress, Step
-from quorate.data.encoding.features import Features
-from quorate.data.splitting.owners import read_owners
 from quorate.infra import activity
 from quorate.orchestrator.monitoring.progress_display import EncodingCount
 from quorate.schemas.activity import Activity
 from quorate.schemas.events import DescribedEvent
 from quorate.workers.execution.cache_filler import CacheFiller
 from quorate.workers.execution.needed_features import Need
+from tests.support.product import Features, read_owners
 from tests.support.toys import TOY, ToyBackbone, experiment, paint
 
 

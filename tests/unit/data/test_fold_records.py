@@ -5,11 +5,11 @@ from pathlib import Path
 
 import numpy as np
 
-from quorate.data.images import Images
 from quorate.data.splitting._scoring_split import learned_from
 from quorate.data.splitting.run_split import Splitter
-from quorate.schemas.experiment import Data
+from quorate.plugin import Images
 from quorate.schemas.splits import SplitRecord
+from tests.support.product import Data
 
 PLAIN, FOLDING = Splitter(Data(), 0), Splitter(Data(), 0, uses_all_labels=True)
 

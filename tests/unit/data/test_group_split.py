@@ -10,25 +10,22 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from quorate import DataError
 from quorate.data.image_contents import short_hash
 from quorate.data.image_copies import with_copies
-from quorate.data.images import Images, Indices
-from quorate.data.reading.loader import read_folder
-from quorate.data.splitting.owners import Owners, owners_of, read_images, read_owners
+from quorate.data.splitting.owners import Owners, owners_of
 from quorate.data.splitting.run_split import SiteRecords, Splitter
 from quorate.data.splitting.train_test_overlap import find_overlap
 from quorate.data.train_test_split import PARTS, complete_split
 from quorate.discovery.check.leak_checks import leak_warnings
 from quorate.infra.clock import VirtualClock
-from quorate.infra.state_store.state import FileState
 from quorate.infra.state_store.stream import FileStream
-from quorate.schemas.base import Choice, Frozen, canonical
-from quorate.schemas.errors import DataError
-from quorate.schemas.experiment import Data, Setting
+from quorate.plugin import Choice, Frozen, Images, Indices, read_folder
+from quorate.schemas.experiment import Setting
 from quorate.workers.execution.run_data import RunData
-from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
 from tests.support.policies import site_data
+from tests.support.product import Data, FileState, Site, canonical, read_images, read_owners
 from tests.support.toys import Office, experiment, paint
 
 

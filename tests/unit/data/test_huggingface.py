@@ -5,14 +5,10 @@ from typing import Any
 import datasets
 import pytest
 
-from quorate.data.images import Images
-from quorate.data.splitting.owners import read_owners
-from quorate.infra.plugins import load
-from quorate.orchestrator.experiment.loader import read_experiment
+from quorate import ConfigError, DataError, PluginError
 from quorate.orchestrator.experiment.shipped import shipped
-from quorate.schemas.base import Choice, digest
-from quorate.schemas.errors import ConfigError, DataError, PluginError
-from quorate.schemas.experiment import Data
+from quorate.plugin import Choice, Images
+from tests.support.product import Data, digest, load, read_experiment, read_owners
 from tests.support.toys import COLOURS, paint, parquet
 
 

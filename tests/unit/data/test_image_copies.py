@@ -7,12 +7,12 @@ import numpy as np
 import pytest
 from PIL import Image, ImageDraw
 
-from quorate.cli.app import quorate
 from quorate.cli.cache import read_cache
 from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import with_copies
-from quorate.data.images import Images, ListedImage, build_images
 from quorate.data.thumbnails import FILE
+from quorate.plugin import Images, ListedImage, build_images
+from tests.support.product import quorate
 
 
 def photo(seed: int, size: tuple[int, int] = (301, 263)) -> Image.Image:

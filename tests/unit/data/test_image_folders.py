@@ -6,12 +6,11 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
+from quorate import DataError
 from quorate.data.reading.class_folders import part_named
-from quorate.data.reading.loader import read_folder
-from quorate.data.splitting.owners import Owners, read_owners
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import DataError
-from quorate.schemas.experiment import Data
+from quorate.data.splitting.owners import Owners
+from quorate.plugin import Choice, read_folder
+from tests.support.product import Data, read_owners
 
 
 def _draw(root: Path, folders: Iterable[str], each: int = 5) -> Path:

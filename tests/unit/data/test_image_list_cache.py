@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from quorate.data.image_list_cache import KEEP_S, ImageListCache
-from quorate.data.images import Images
+from quorate.plugin import Images
 
 
 def _list(*names: str) -> Images:

@@ -4,10 +4,9 @@ import datasets
 import pytest
 from PIL import Image
 
+from quorate import DataError
 from quorate.data.image_list_cache import ImageListCache
-from quorate.data.splitting.owners import read_images
-from quorate.schemas.errors import DataError
-from quorate.schemas.experiment import Data
+from tests.support.product import Data, read_images
 
 LABELS = (("cat", "dog"), ("cat",), ())
 

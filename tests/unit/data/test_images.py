@@ -15,10 +15,10 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from PIL import Image
 
-from quorate.data.reading.loader import read_folder
+from quorate import DataError
 from quorate.pixels.decoding import MAX_FILE_SIZE, MAX_HEADER_READS, MAX_HEADER_SIZE, MAX_READS
 from quorate.pixels.image_files import decode, read
-from quorate.schemas.errors import DataError
+from quorate.plugin import read_folder
 from tests.support.capabilities import as_nobody, can_create, needs_case, needs_raw_names
 
 

@@ -6,8 +6,8 @@ import pytest
 import torch
 from PIL import Image
 
+from quorate import DataError
 from quorate.data.encoding.lazy_images import LazyImages, concatenate, in_batches, select
-from quorate.schemas.errors import DataError
 from tests.support.toys import TOY
 
 

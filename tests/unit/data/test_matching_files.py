@@ -2,8 +2,8 @@
 
 import pytest
 
+from quorate import DataError
 from quorate.data.reading.layouts import matching_files
-from quorate.schemas.errors import DataError
 
 
 def test_a_name_without_fields_stands_for_itself_even_if_the_file_is_missing(tmp_path):

@@ -4,10 +4,9 @@ import pytest
 import torch
 
 from quorate.data._near_copies import Labelled, evenly, feature_points, near_copies, pixel_points
-from quorate.schemas.messages import ClientResult
-from quorate.schemas.policy import Policy
 from quorate.schemas.scores._trust import FOUND, SEARCHED, CopyCounts, NearCopies
 from quorate.workers.governance.withheld_scores import allowed_part
+from tests.support.product import ClientResult, Policy
 
 
 def noise(*shape, seed=0):

@@ -8,18 +8,18 @@ import numpy as np
 import pytest
 from PIL import ExifTags, Image
 
+from quorate import DataError, PluginError
 from quorate.data.datasets.folder import Folder
-from quorate.data.images import NO_DOMAIN, Images
+from quorate.data.images import NO_DOMAIN
 from quorate.data.reading.data_params import recipe_of
 from quorate.data.reading.group_rules import with_groups
 from quorate.data.reading.neighbours import NeighbourRule, has_numbers, has_times
-from quorate.data.splitting.owners import owners_of, read_images
+from quorate.data.splitting.owners import owners_of
 from quorate.discovery.check.unused_tables import table_findings
 from quorate.discovery.propose.files import Files
-from quorate.discovery.reading import Choices
 from quorate.discovery.show.origins import origins
-from quorate.schemas.errors import DataError, PluginError
-from quorate.schemas.experiment import Data
+from quorate.plugin import Images
+from tests.support.product import Choices, Data, read_images
 
 
 def grouped(names: list[str], neighbours: int | str, root: Path = Path("data"), **fields: Any) -> Images:

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from quorate.data.images import Images
 from quorate.data.splitting.label_records import with_labels, with_relabelled
 from quorate.data.splitting.split_records import _name
 from quorate.orchestrator.experiment.renamed_classes import Holding, Renames
+from quorate.plugin import Images
 from quorate.schemas.splits import SplitChanges, SplitRecord
 
 EXPERIMENT = SimpleNamespace(model=SimpleNamespace(classes=()), evaluate=SimpleNamespace(all_images=False))

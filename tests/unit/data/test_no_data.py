@@ -4,15 +4,14 @@ import numpy as np
 import pytest
 from pydicom import uid
 
-from quorate.data.encoding.features import Features
 from quorate.data.feature_cache.cache import IMAGE, image_key
 from quorate.data.feature_cache.sqlite_store import SqliteStore
 from quorate.data.image_contents import short_hash
 from quorate.data.thumbnails import FILE, Thumbnails
 from quorate.pixels.decoding import decode
-from quorate.schemas.base import digest
 from tests.support.dicom_files import dataset, written
 from tests.support.odd_images import chunk, png, tiff
+from tests.support.product import Features, digest
 from tests.support.toys import ToyBackbone
 
 NO_DATA = 42113

@@ -5,9 +5,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import TypeAdapter
 
+from quorate import DataError
 from quorate.data.splitting.owner_names import owner_names, safe_name
 from quorate.schemas.base import Name
-from quorate.schemas.errors import DataError
 
 SAFE: TypeAdapter[str] = TypeAdapter(Name)
 TEXTS = st.text(

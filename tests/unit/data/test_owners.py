@@ -5,11 +5,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from quorate import DataError, PluginError
 from quorate.data.splitting.owners import read_owners
 from quorate.data.train_test_split import stratified
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import DataError, PluginError
-from quorate.schemas.experiment import Data
+from quorate.plugin import Choice
+from tests.support.product import Data
 from tests.support.toys import paint, table
 
 LABELS = st.lists(st.integers(0, 5), min_size=1, max_size=120).map(lambda x: np.array(x, dtype=np.int64))

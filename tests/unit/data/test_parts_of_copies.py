@@ -5,8 +5,8 @@ from pathlib import Path
 
 import numpy as np
 
-from quorate.data.images import Images
 from quorate.data.train_test_split import with_independent_parts
+from quorate.plugin import Images
 
 
 def test_the_files_of_a_picture_get_the_part_of_the_least_content():

@@ -12,11 +12,12 @@ from typing import Any
 import pytest
 from PIL import ExifTags, Image, PngImagePlugin
 
+from quorate import DataError
 from quorate.data.image_times import shot_of
-from quorate.data.images import ListedImage, check_files
+from quorate.data.images import check_files
 from quorate.data.plain_headers import BLOCK, plain_header
 from quorate.pixels import decoding, image_files
-from quorate.schemas.errors import DataError
+from quorate.plugin import ListedImage
 
 
 def saved(kind: str, mode: str = "RGB", size: tuple[int, int] = (9, 8), **options: Any) -> bytes:

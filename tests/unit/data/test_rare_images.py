@@ -3,12 +3,12 @@
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.data.images import ListedImage, build_images
 from quorate.data.label_matrix import recorded_labels
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.train_test_split import predefined
-from quorate.schemas.policy import Policy
+from quorate.plugin import ListedImage, build_images
 from quorate.workers.governance.rare_images import without_rare_images
+from tests.support.product import Policy
 
 MASKS = Policy(protection="masks")
 

@@ -8,10 +8,10 @@ import numpy as np
 import pytest
 
 from quorate.data.splitting.private_units import private_units
-from quorate.schemas.experiment import Data
 from quorate.workers.privacy.usable_images import site_images
 from tests.support.dicom_files import dicom
 from tests.support.policies import site_data
+from tests.support.product import Data
 from tests.support.toys import paint
 
 ROLES = {"class": "label", "group": "patient"}

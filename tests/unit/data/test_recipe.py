@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from quorate import ConfigError, DataError
 from quorate.data.image_contents import with_contents
 from quorate.data.reading.data_params import data_of, recipe_of
 from quorate.data.reading.fields import MAIN, Column, Combined, field_text, parse_field
@@ -15,10 +16,8 @@ from quorate.data.splitting.owners import owners_of
 from quorate.data.splitting.split_records import as_recorded, first_record, next_record
 from quorate.discovery.decision import decide
 from quorate.discovery.options import Question
-from quorate.discovery.reading import Choices
-from quorate.schemas.errors import ConfigError, DataError
-from quorate.schemas.experiment import Data
 from tests.support.layouts import photos
+from tests.support.product import Choices, Data
 from tests.support.reading import read_data, read_table, warning_kinds
 
 COUNT = 48

@@ -9,18 +9,18 @@ from PIL import Image
 from sklearn.datasets import load_digits
 
 from quorate.data.image_copies import with_copies
-from quorate.data.images import Images
 from quorate.data.near_copy_sets import with_near_copies
-from quorate.data.splitting.owners import Owners, read_images
+from quorate.data.splitting.owners import Owners
 from quorate.data.splitting.run_split import SiteRecords, Splitter
 from quorate.data.splitting.split_gaps import find_gaps
 from quorate.data.train_test_split import PARTS
 from quorate.discovery.check.leak_checks import leak_warnings
-from quorate.schemas.experiment import Data, Setting
+from quorate.plugin import Images
+from quorate.schemas.experiment import Setting
 from quorate.schemas.splits import SplitRecord
 from quorate.workers.execution.run_data import RunData
-from quorate.workers.execution.site import Site
 from tests.support.policies import site_data
+from tests.support.product import Data, Site, read_images
 from tests.support.toys import experiment, paint
 from tests.support.videos import film
 

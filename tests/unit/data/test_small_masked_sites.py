@@ -4,15 +4,12 @@ import pytest
 
 from quorate.data.selection import labels_tested
 from quorate.data.selection import tested_with_masks as forecast
-from quorate.data.splitting.owners import read_owners
 from quorate.schemas.disclosure import MOST_REVEALING
-from quorate.schemas.experiment import Data
 from quorate.schemas.from_events.label_origins import label_origins
-from quorate.schemas.messages import Description, Split
-from quorate.schemas.policy import Policy
 from quorate.workers.governance.rare_images import has_rare_images, without_rare_images
 from quorate.workers.governance.withheld_scores import allowed_message
 from tests.support.chosen_images import Row, batches, labelled
+from tests.support.product import Data, Description, Policy, Split, read_owners
 
 MASKS = Policy(protection="masks")
 RARE = [Row(f"r{i}.png", "rare", "active" if i < 3 else "test") for i in range(9)]

@@ -5,11 +5,11 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from quorate.data.images import Images
 from quorate.data.splitting._scoring_split import ScoringSplitter
 from quorate.data.train_test_split import stratified
-from quorate.schemas.experiment import Data
+from quorate.plugin import Images
 from quorate.schemas.splits import SplitRecord
+from tests.support.product import Data
 
 
 def test_a_class_of_two_keeps_a_training_image_when_both_other_parts_are_due_one():

@@ -5,10 +5,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from quorate.data.images import Images
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.splitting.split_gaps import find_gaps
 from quorate.data.train_test_split import Parts
+from quorate.plugin import Images
 
 
 def untested(*patients):

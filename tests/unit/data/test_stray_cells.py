@@ -7,10 +7,9 @@ import pytest
 from quorate.data.reading.doubts import about_strays
 from quorate.discovery.decision import decide
 from quorate.discovery.options import Option, Question
-from quorate.discovery.reading import Choices
 from quorate.schemas.collected_errors import skipping_errors
-from quorate.use.labelled.source import read_labelled
 from tests.support.layouts import photos, table
+from tests.support.product import Choices, read_labelled
 from tests.support.reading import read_table
 
 GRADES = {"0": 300, "1": 100, "2": 60}

@@ -6,8 +6,8 @@ import pytest
 
 from quorate.discovery.decision import decide
 from quorate.discovery.options import Question
-from quorate.discovery.reading import Choices
 from tests.support.layouts import photos
+from tests.support.product import Choices
 
 CUT = '"cut'
 

@@ -8,10 +8,11 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from quorate.data.images import NO_DOMAIN, Images, build_images
+from quorate.data.images import NO_DOMAIN
 from quorate.discovery.check import close_pairs
 from quorate.discovery.check.close_pairs import closest_pairs
 from quorate.pixels import image_files
+from quorate.plugin import Images, build_images
 from tests.support.alike_images import bursts, listed, scene
 
 

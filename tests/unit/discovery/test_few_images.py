@@ -8,12 +8,10 @@ from scipy.stats import binomtest
 
 from quorate.learning.linear.few_labels import Labels
 from quorate.orchestrator.outcome.summary import scores_at
-from quorate.reports import _result, run_document
-from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.report import Report
-from quorate.schemas.run_records import Event
+from quorate.reports import _result
 from quorate.use.adapting.check import checked
 from tests.support.layouts import found, photos
+from tests.support.product import Evaluations, Event, Report, run_document
 
 
 def said(**owners):

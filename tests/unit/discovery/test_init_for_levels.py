@@ -7,14 +7,13 @@ import yaml
 
 from quorate.api import site_checks
 from quorate.api.findings import Findings
-from quorate.api.functions import read
 from quorate.cli import _init_for_sites
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.site_terms import SiteTerms
 from quorate.workers.governance import refusals
 from tests.support.joined_sites import UNPROTECTED, announce, join, keys, written
+from tests.support.product import plan, read
 from tests.support.site_federation import command
 
 __all__ = ["keys"]

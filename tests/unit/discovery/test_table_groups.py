@@ -5,10 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.discovery.reading import Choices
-from quorate.use.labelled.source import read_labelled
 from quorate.use.predicting.group_names import TableGroups
 from tests.support.layouts import photos, table
+from tests.support.product import Choices, read_labelled
 
 UNIQUE, REPEATED = "data/scans/x{p}_{i}.png", "data/p{p}/ct/{i}.png"
 

@@ -9,10 +9,10 @@ from flower.options import options
 from prometheus_client import CollectorRegistry
 
 from quorate.infra.queues import celery_flower
-from quorate.infra.settings import Settings
 from quorate.infra.sites import gateway
 from quorate.infra.sites.address import HostPort
 from quorate.orchestrator.monitoring import prometheus
+from tests.support.product import Settings
 
 
 @pytest.mark.parametrize(

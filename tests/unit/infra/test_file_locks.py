@@ -8,11 +8,11 @@ from unittest.mock import Mock
 import pytest
 
 import quorate
+from quorate import StoreError
 from quorate.infra.disk.file_locks import has_owner, locked
 from quorate.infra.disk.files import move_once, write_whole
-from quorate.infra.state_store.state import FileState
-from quorate.schemas.errors import LedgerError, StoreError
-from quorate.workers.governance.ledger import Ledger
+from quorate.schemas.errors import LedgerError
+from tests.support.product import FileState, Ledger
 from tests.support.toys import experiment, paint
 
 CAUSE = "its file system cannot lock files: .*use a local disk, or mount the share with locks"

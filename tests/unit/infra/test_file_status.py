@@ -9,20 +9,16 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
-from quorate.cli.app import quorate
+from quorate import BlobError, DataError
 from quorate.data.reading.file_tree import is_folder
-from quorate.infra import settings
 from quorate.infra.disk.file_status import exists, is_dir, is_file, matching
 from quorate.infra.local.own_servers import OwnServers
 from quorate.infra.local.weed_volumes import repair_volumes
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.storage._deletion import has_result, result_folders, stored_keys, unfinished_runs
 from quorate.reports.run_catalog import RunCatalog
-from quorate.schemas.errors import BlobError, DataError
 from quorate.workers.governance._run_files import private_state
-from quorate.workers.governance.approvals import Approvals
-from quorate.workers.governance.kept_results import KeptResults
 from tests.support.capabilities import as_nobody
+from tests.support.product import Approvals, FileBlobs, KeptResults, quorate, settings
 from tests.support.reading import read_data
 
 HERE = Path()

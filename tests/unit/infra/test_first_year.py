@@ -13,17 +13,16 @@ import pytest
 import redis
 from click.testing import CliRunner
 
-from quorate.cli.app import quorate
+from quorate import ConfigError, DataError
 from quorate.cli.up_sites import Federation
-from quorate.infra.local.free_ports import free_port
 from quorate.infra.sites import _membership, gateway, joining
 from quorate.infra.sites._expiry import expiry_warning, served_until
 from quorate.infra.sites._moves import move_warning
 from quorate.infra.sites.invitation import Invitation, read_invitation
 from quorate.infra.state_store import redis_state
-from quorate.schemas.errors import ConfigError, DataError, StoreUnavailable
 from quorate.workers.execution.site import check_site
 from tests.support.own_certificate import issue
+from tests.support.product import StoreUnavailable, free_port, quorate
 from tests.support.sources import ROOT
 
 UNITS = ROOT / "infra/deploy"

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from quorate import SettingsError
 from quorate.infra.flower_settings import protects_metrics
 from quorate.infra.local.local_flower import PORT, checked_port
-from quorate.schemas.errors import SettingsError
 from tests.support.site_federation import command
 
 

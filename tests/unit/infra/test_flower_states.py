@@ -8,9 +8,9 @@ import pytest
 from celery.events.state import State
 from flower.events import EventsState
 
+from quorate import ConfigError
 from quorate.infra.queues.bus import ORCHESTRATOR
 from quorate.infra.queues.celery_flower import RUN_ENDED, SENT_AGAIN, TaskStates
-from quorate.schemas.errors import ConfigError
 from tests.support.site_federation import command
 
 ID = "north:jan:v1.north:1"

@@ -3,13 +3,11 @@
 import pytest
 import torch
 
-from quorate.compute import device
-from quorate.infra import settings
-from quorate.infra.plugins import load
+from quorate import ConfigError, SettingsError
 from quorate.learning import training_device
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError, SettingsError
+from quorate.plugin import Choice
 from quorate.workers import celery_worker
+from tests.support.product import device, load, settings
 from tests.support.toys import experiment
 
 

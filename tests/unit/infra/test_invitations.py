@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from quorate.cli.app import quorate
+from quorate import ConfigError
 from quorate.cli.up_sites import Federation, key_holder_option
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.keyring import read_keyring
@@ -19,7 +19,7 @@ from quorate.infra.sites.address import HostPort, PublicAddress
 from quorate.infra.sites.certificates import check_certificate, own_certificate, private_certificate
 from quorate.infra.sites.events import SiteEvent, read_event
 from quorate.infra.sites.invitation import read_invitation
-from quorate.schemas.errors import ConfigError
+from tests.support.product import quorate
 from tests.support.sources import ROOT
 
 URL = "redis://127.0.0.1:1/0"

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
+from quorate import ConfigError, SettingsError
 from quorate.infra.access.key_folder import IN_FLIGHT_MS, KeyFolder
 from quorate.infra.access.keyring import FILE, MAX_GENERATIONS, LiveKeyring, read_keyring
 from quorate.infra.access.signatures import POOL
 from quorate.infra.runtime import worker_key
-from quorate.schemas.errors import ConfigError, SettingsError
 from quorate.workers.celery_worker import Process
 
 URL = "redis://redis.example/0"

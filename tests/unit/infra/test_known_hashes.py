@@ -5,8 +5,8 @@ import hashlib
 import pytest
 
 from quorate.infra.object_store import blobs
-from quorate.schemas.base import digest
 from quorate.schemas.errors import BlobCorrupt
+from tests.support.product import digest
 
 DATA = bytes(blobs.MIN_BYTES)
 

@@ -9,7 +9,8 @@ import structlog
 from pydantic import SecretStr
 
 from quorate.infra import logs
-from quorate.schemas.messages import BlobRef, ClientSlot, Grant, Ref, Task
+from quorate.schemas.messages import ClientSlot, Grant, Ref
+from tests.support.product import BlobRef, Task
 
 SECRET = "https://s3/b/k?X-Amz-Credential=me&X-Amz-Signature=0badcafe"
 GRANT = Grant(url=SecretStr(SECRET), method="GET", expires=1.0)

@@ -8,27 +8,18 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from quorate import ConfigError, StoreError
 from quorate.infra.queues.bus import LONGEST_CAUSE, TaskFailed
 from quorate.infra.queues.celery_request import Request
 from quorate.infra.sites.events import SiteEvent, read_event
 from quorate.infra.sites.monitor import Monitor
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.privacy.key_holder_events import KeyHolderEvents
-from quorate.schemas.base import canonical
-from quorate.schemas.errors import (
-    ApprovalPending,
-    BlobMissing,
-    BlobUnavailable,
-    ConfigError,
-    GrantRefused,
-    Refused,
-    StillEncoding,
-    StoreError,
-)
-from quorate.schemas.messages import ClientResult, to_loop
+from quorate.schemas.errors import ApprovalPending, BlobMissing, GrantRefused, Refused, StillEncoding
+from quorate.schemas.messages import to_loop
 from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
 from quorate.workers.execution.outcomes import LastAnswer
 from tests.support.messages import FAILURE, MANIFEST
+from tests.support.product import BlobUnavailable, ClientResult, KeyHolder, canonical
 from tests.support.site_federation import command
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from quorate import PluginError
 from quorate.infra import plugins
-from quorate.schemas.errors import PluginError
 
 
 @pytest.fixture

@@ -2,10 +2,10 @@
 
 import pytest
 
+from quorate import SettingsError
 from quorate.infra.celery_app import make_app
 from quorate.infra.network.redis_urls import database, sentinels_of, server_of
 from quorate.infra.settings import read
-from quorate.schemas.errors import SettingsError
 
 
 def set_url(monkeypatch, url):

@@ -4,13 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra import settings
+from quorate import SettingsError
 from quorate.infra.network import server_readiness
 from quorate.infra.object_store import blobs
 from quorate.infra.object_store.s3_address import locate
 from quorate.infra.runtime import connect_blobs
-from quorate.schemas.errors import BlobExists, BlobMissing, SettingsError
+from quorate.schemas.errors import BlobExists, BlobMissing
 from tests.support.aws_s3 import Handler, error, serving
+from tests.support.product import settings
 
 EU, COM = "eu-central-1", "amazonaws.com"
 VPC = f"bucket.vpce-1a2b3c4d-5e6f.s3.{EU}.vpce.{COM}"

@@ -14,13 +14,15 @@ import pytest
 import structlog
 from minio.credentials import Provider, providers
 
-from quorate.infra import logs, settings
+from quorate import SettingsError
+from quorate.infra import logs
 from quorate.infra.object_store import blobs, presigned, s3_keys
 from quorate.infra.runtime import connect_blobs
 from quorate.schemas.causes import KEY_EXPIRED
-from quorate.schemas.errors import BlobUnavailable, GrantRefused, SettingsError
+from quorate.schemas.errors import GrantRefused
 from quorate.workers.execution.blob_client import BlobClient
 from tests.support.aws_s3 import Aws, serving
+from tests.support.product import BlobUnavailable, settings
 
 NAMES = ("ACCESS_KEY", "SECRET_KEY", "SESSION_TOKEN")
 

@@ -3,11 +3,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.runtime import connect
+from quorate import SettingsError
 from quorate.infra.settings import Settings, folder, read
-from quorate.schemas.errors import SettingsError
 from tests.support.capabilities import needs_proc
+from tests.support.product import FileBlobs, connect
 
 
 @pytest.fixture(autouse=True)

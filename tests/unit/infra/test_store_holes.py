@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.local.free_ports import free_port
+from quorate import ConfigError
 from quorate.infra.local.store_holes import refuse_known_holes
 from quorate.infra.site_access import UP_FOLDER, is_public
-from quorate.schemas.errors import ConfigError
+from tests.support.product import free_port
 from tests.support.site_federation import command
 
 Install = Callable[..., None]

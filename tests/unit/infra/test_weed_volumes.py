@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from quorate import StoreError
 from quorate.infra.local import weed_volumes
 from quorate.infra.local.weed_volumes import RunningWeed, erase_deleted, repair_volumes
-from quorate.schemas.errors import StoreError
 
 
 def volume(*ids: int) -> tuple[bytes, bytes]:

@@ -7,11 +7,9 @@ import pytest
 import torch
 import yaml
 
-from quorate.api.functions import read
 from quorate.data.class_names import join_quoted, names_without_words
-from quorate.data.encoding.features import Features
 from quorate.data.shapes.things import THINGS
-from quorate.infra.plugins import load, with_defaults
+from quorate.infra.plugins import with_defaults
 from quorate.learning.class_texts import (
     REAL_CLIP,
     ClassCheck,
@@ -21,10 +19,10 @@ from quorate.learning.class_texts import (
 )
 from quorate.learning.setting import agree
 from quorate.models import _clip
-from quorate.models._base import Backbone
 from quorate.models._clip import is_cut
+from quorate.plugin import Backbone, Choice
 from quorate.schemas import experiment
-from quorate.schemas.base import Choice
+from tests.support.product import Features, load, read
 
 
 @pytest.fixture(scope="module")

@@ -6,14 +6,13 @@ import numpy as np
 import pytest
 import torch
 
-from quorate.compute.tensors import generator
 from quorate.learning.method import ONCE
 from quorate.learning.privacy import last_bits
 from quorate.learning.privacy.share import Share
-from quorate.schemas.messages import Task
 from quorate.schemas.privacy import Protection
 from quorate.workers.privacy.protected_update import Protect
 from tests.support.last_bits import integers_of, masked_tensors, patterned, unguarded_tensors
+from tests.support.product import Task, generator
 from tests.support.protected_round import BLOB
 from tests.support.toys import experiment
 

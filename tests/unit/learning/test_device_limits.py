@@ -10,8 +10,8 @@ from PIL import Image
 from torch import nn
 
 from quorate.learning.inference.classifier import Classifier, Probabilities
-from quorate.learning.method import Examples
 from quorate.learning.training import logits_of
+from quorate.plugin import Examples
 from tests.support.worker_bench import Bench
 
 

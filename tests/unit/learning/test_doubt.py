@@ -12,29 +12,24 @@ from scipy.stats import binom
 from torch.nn import functional
 
 from benchmarks.photos.doubt import membership
-from quorate.compute.tensors import generator
-from quorate.data.images import Images
 from quorate.data.splitting.owners import Owner
 from quorate.data.train_test_split import Parts
 from quorate.learning.inference._familiar import distance_of, outline
 from quorate.learning.inference._flags import Flags
 from quorate.learning.inference._temperature import confidence
-from quorate.learning.method import Examples
 from quorate.orchestrator.engine.effects.update_checks import _impossible_doubt
+from quorate.plugin import Choice, Examples, Images
 from quorate.reports import _limits
 from quorate.reports._doubt import sentences
 from quorate.reports.exported import Exported
 from quorate.schemas.adapter import AdapterFacts
-from quorate.schemas.base import Choice
 from quorate.schemas.from_events._reliability import ReportedDoubt
-from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.messages import ClientResult, Description, Split
-from quorate.schemas.run_records import Event, OpenTask
 from quorate.schemas.scores import _doubt
 from quorate.schemas.scores._doubt import Confidence, Doubt, Margins, PooledDoubt
 from quorate.workers.scoring._doubt_sums import _margins, in_bins
 from quorate.workers.scoring.owner_scores import Scored
 from quorate.workers.scoring.scorer import Scorer
+from tests.support.product import ClientResult, Description, Evaluations, Event, OpenTask, Split, generator
 
 
 def honest(images, seed=0, spread=4.0):

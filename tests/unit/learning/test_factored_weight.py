@@ -6,8 +6,8 @@ import torch
 from torch import nn
 from torch.func import functional_call
 
-from quorate.compute.tensors import generator
 from quorate.learning.adapters._factored_weight import FactoredWeight
+from tests.support.product import generator
 
 
 class Attention(nn.MultiheadAttention):

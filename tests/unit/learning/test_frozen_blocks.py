@@ -16,16 +16,15 @@ from open_clip.transformer import VisionTransformer
 from timm.models import VisionTransformer as TimmViT
 from torch import nn
 
-from quorate.compute.tensors import generator
+from quorate import ConfigError
 from quorate.data.encoding import tensor_cache
-from quorate.data.encoding.features import Features
 from quorate.data.encoding.tensor_cache import TensorCache
 from quorate.learning.adapters import _image_tower
 from quorate.learning.adapters._frozen_blocks import block_names
 from quorate.learning.adapters.lora import Lora
-from quorate.learning.method import Examples
-from quorate.learning.training import Recipe, fit
-from quorate.schemas.errors import ConfigError
+from quorate.learning.training import fit
+from quorate.plugin import Examples, Recipe
+from tests.support.product import Features, generator
 from tests.support.simulated_gpu import CUDA, simulated_gpu
 from tests.support.toys import TOY, setting
 

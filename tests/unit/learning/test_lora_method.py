@@ -11,29 +11,24 @@ import pytest
 import torch
 from torch.nn import functional
 
+from quorate import ConfigError
 from quorate.api import training_time
-from quorate.api.functions import read
 from quorate.data.encoding import tensor_cache
-from quorate.data.splitting.owners import owners_of, read_images
+from quorate.data.splitting.owners import owners_of
 from quorate.discovery.show.new_experiment import common_texts
 from quorate.learning.linear.frozen_probe import PENALTY, Probe
-from quorate.learning.method import Examples
 from quorate.learning.methods.lora import WEIGHT, FederatedLora, lr_factor
 from quorate.orchestrator.engine.core.decide import attendance
 from quorate.orchestrator.engine.core.facts import Listened
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring.time_left import TimeLeft, time_left_of
 from quorate.orchestrator.outcome import tuning
-from quorate.schemas.causes import Cause
+from quorate.plugin import Examples
 from quorate.schemas.decisions import Expired, Resent, Started
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Data
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
-from quorate.schemas.messages import ALL
-from quorate.schemas.run_records import OpenTask
 from quorate.schemas.scores._paired import Difference
 from quorate.schemas.scores.benefit import Question
 from tests.support import toys
+from tests.support.product import ALL, Cause, Data, OpenTask, plan, read, read_images
 from tests.support.states import (
     applied,
     state_of,

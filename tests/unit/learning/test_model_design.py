@@ -6,13 +6,12 @@ from typing import get_args
 import pytest
 import torch
 
-from quorate.infra.plugins import load, names, plugin_class
+from quorate import PluginError
+from quorate.infra.plugins import plugin_class
 from quorate.learning.model_design import METHODS, designs
 from quorate.orchestrator.experiment.inherited_params import inheriting
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import PluginError
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import ALL
+from quorate.plugin import Choice
+from tests.support.product import ALL, Experiment, load, names
 from tests.support.toys import examples, experiment, pictured, setting
 
 

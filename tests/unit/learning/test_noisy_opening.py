@@ -6,18 +6,14 @@ import pytest
 import torch
 from torch.nn import functional
 
-from quorate.compute.tensors import Tensors
-from quorate.infra.plugins import load
-from quorate.learning.method import SOLVER, Examples, Method
+from quorate.learning.method import SOLVER
 from quorate.learning.objectives import log_odds
 from quorate.learning.opening import load_method, with_opening
-from quorate.learning.setting import Setting
 from quorate.learning.standardised import OF_EMBEDDING, variance_of
-from quorate.learning.training import accuracy
-from quorate.schemas.base import Choice
-from quorate.schemas.messages import ALL
+from quorate.plugin import Choice, Examples, Method, Setting, Tensors
 from quorate.workers.privacy.noisy_training import with_noise
 from tests.support.noisy_steps import seeded_noise
+from tests.support.product import ALL, accuracy, load
 from tests.support.toys import client, setting, written
 
 DIM, CLASSES, OPENING = 96, 3, 4

@@ -9,20 +9,19 @@ from torch import nn
 from torch.nn import functional
 
 from quorate.compute.tensors import flatten, norm
-from quorate.infra.plugins import load
 from quorate.learning import objectives
 from quorate.learning.adapters.gate import AttentionGate
 from quorate.learning.adapters.linear import LinearHead
-from quorate.learning.method import Examples, Traits
 from quorate.learning.methods.fedavg import FedAvg
 from quorate.learning.penalties import Proximal
 from quorate.learning.privacy.image_gradients import ImageGradients
 from quorate.learning.privacy.task_noise import COUNT_SHARE, Noise
 from quorate.learning.privacy.unit_sums import unit_sums
-from quorate.learning.training import Recipe, accuracy, fit, image_loss
-from quorate.schemas.base import Choice
+from quorate.learning.training import fit, image_loss
+from quorate.plugin import Choice, Examples, Recipe, Traits
 from quorate.schemas.errors import Refused
 from tests.support.noisy_steps import labelled, releases, seeded_noise
+from tests.support.product import accuracy, load
 from tests.support.toys import examples, setting, written
 
 

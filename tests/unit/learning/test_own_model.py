@@ -8,7 +8,7 @@ from torch.nn import functional
 from quorate.learning.linear import own_model
 from quorate.learning.linear.own_model import OutOfTime, fit_alone
 from quorate.learning.linear.personal_model import PersonalModel, adapt
-from quorate.learning.method import Examples
+from quorate.plugin import Examples
 
 CENTRES = 1.5 * torch.eye(3, 30)
 NO_TEXTS = torch.zeros(3, 30)

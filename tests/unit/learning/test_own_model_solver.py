@@ -7,10 +7,10 @@ import pytest
 import torch
 from torch.nn import functional
 
-from quorate.compute.tensors import generator
 from quorate.learning.linear import inputs, own_model
 from quorate.learning.linear.own_model import fit_alone, image_weights
-from quorate.learning.method import Examples
+from quorate.plugin import Examples
+from tests.support.product import generator
 
 DIM, PARTS, CLASSES = 24, 3, 3
 ZERO_SHOT = 3 * functional.normalize(torch.randn(CLASSES, DIM, generator=generator(1)))

@@ -6,8 +6,8 @@ from torch.nn import functional
 
 from quorate.learning.linear.own_model import fit_alone
 from quorate.learning.linear.personal_model import PersonalModel, adapt, fits
-from quorate.learning.method import Examples
 from quorate.learning.objectives import log_odds
+from quorate.plugin import Examples
 
 CENTRES = 2.2 * torch.eye(4, 30)
 LAST = 3

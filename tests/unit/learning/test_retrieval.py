@@ -8,15 +8,13 @@ from torch import nn
 
 from quorate.learning import retrieval
 from quorate.learning.captions import Captions
-from quorate.learning.method import Examples
 from quorate.learning.retrieval import recalls
-from quorate.learning.training import accuracy
+from quorate.plugin import Examples
 from quorate.schemas.from_events.retrieval import mean_recalls
-from quorate.schemas.messages import ClientResult
-from quorate.schemas.policy import Policy
 from quorate.schemas.scores.retrieval import LONG_CAPTIONS
 from quorate.workers.governance.withheld_scores import allowed_part
 from quorate.workers.scoring.owner_scores import Scored
+from tests.support.product import ClientResult, Policy, accuracy
 
 
 def by_sorting(scores, of):

@@ -3,13 +3,14 @@
 import pytest
 import torch
 
-from quorate.compute.tensors import Tensors, norm
-from quorate.learning.method import Examples, State, with_limits
+from quorate.compute.tensors import norm
+from quorate.learning.method import with_limits
 from quorate.learning.opening import load_method
-from quorate.schemas.messages import ALL
+from quorate.plugin import Examples, State, Tensors
 from quorate.workers.privacy.noisy_training import with_noise
 from tests.support.hospitals import BACKBONE
 from tests.support.noisy_steps import labelled
+from tests.support.product import ALL
 from tests.support.toys import client, experiment, setting
 
 

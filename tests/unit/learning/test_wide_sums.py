@@ -6,19 +6,18 @@ import numpy as np
 import pytest
 import torch
 
-from quorate.compute.tensors import generator
+from quorate import CodecError
 from quorate.learning.method import ONCE
 from quorate.learning.privacy import masks
 from quorate.learning.privacy.share import Share
 from quorate.learning.privacy.wide import WideScale
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.privacy.key_holder_client import connect
 from quorate.orchestrator.privacy.key_holder_server import answer
 from quorate.orchestrator.privacy.masked_sum import unmasked_sum
-from quorate.schemas.errors import CodecError, MaskRefused
-from quorate.schemas.messages import Task
+from quorate.schemas.errors import MaskRefused
 from quorate.schemas.privacy import MAX_SUMMANDS, MaskRequest, Protection, SealedSeed, Terms
 from quorate.workers.privacy.protected_update import MASKED, Protect, mask_terms
+from tests.support.product import KeyHolder, Task, generator
 from tests.support.protected_round import BLOB
 from tests.support.toys import experiment
 

@@ -10,17 +10,17 @@ from PIL import Image
 
 from benchmarks.encode import Timed
 from benchmarks.tower import feeding
+from quorate import DataError
 from quorate.compute.device import CPU
 from quorate.data.encoding import features
 from quorate.data.encoding.backbone_input import read_input
-from quorate.data.encoding.features import Features
 from quorate.models import _reproducible
 from quorate.models._inner_blocks import WithStatistics
 from quorate.models.open_clip import PREPROCESS
 from quorate.models.tiny import Tiny
 from quorate.pixels.decoding_processes import lasting_processes
 from quorate.pixels.image_transform import ImageTransform
-from quorate.schemas.errors import DataError
+from tests.support.product import Features
 from tests.support.simulated_gpu import simulated_gpu
 from tests.support.toys import ToyBackbone, paint
 

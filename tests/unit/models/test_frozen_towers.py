@@ -10,14 +10,11 @@ from timm.models.vision_transformer import VisionTransformer
 from torch import nn
 from torch.utils._python_dispatch import TorchDispatchMode
 
-from quorate.compute import device
-from quorate.compute.tensors import generator
-from quorate.data.encoding.features import Features
 from quorate.learning.training import one_thread
 from quorate.models import _any_batch, _fewer_copies
 from quorate.models._reproducible import encode
-from quorate.models.open_clip import OpenClip
 from tests.support.narrow_clips import PIXELS, VISION, clip
+from tests.support.product import Features, OpenClip, device, generator
 from tests.support.toys import paint
 
 

@@ -10,11 +10,11 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 from huggingface_hub import constants, file_download
 
+from quorate import ConfigError
 from quorate.models._image_model_names import image_model_params
 from quorate.models._transformers import download
-from quorate.models.open_clip import OpenClip
-from quorate.schemas.errors import ConfigError
 from tests.support.medical_clips import save_biomedclip
+from tests.support.product import OpenClip
 
 NAME, COMMIT = "example/siglip", "a" * 40
 FILES = {

@@ -10,12 +10,12 @@ import torchvision
 from PIL import Image
 from safetensors.torch import load_file, save_file
 
-from quorate.data.encoding.features import Features
+from quorate import ConfigError
 from quorate.models._image_model_names import image_model_params
 from quorate.models.image_model import ImageModel
 from quorate.models.tiny import Tiny
-from quorate.schemas.errors import ConfigError
 from tests.support.image_models import MEAN, STD, save_of_timm, save_of_transformers
+from tests.support.product import Features
 
 VIT = {"img_size": 32, "patch_size": 8, "embed_dim": 24, "depth": 1, "num_heads": 2}
 

@@ -13,13 +13,13 @@ from open_clip.transform import PreprocessCfg
 
 from quorate.data.encoding import features
 from quorate.data.encoding.encoding_progress import Step, reporting_to
-from quorate.data.encoding.features import Features
 from quorate.models import _siglip, _weights_hash
 from quorate.models._build import Checkpoint
 from quorate.models._weights_hash import weights_hash
-from quorate.models.open_clip import PREPROCESS, OpenClip
+from quorate.models.open_clip import PREPROCESS
 from quorate.models.small import Small
 from quorate.models.tiny import Tiny
+from tests.support.product import Features, OpenClip
 from tests.support.toys import TOY, ToyBackbone, paint
 
 

@@ -4,13 +4,12 @@ import pytest
 import torch
 from torch.nn import functional
 
-from quorate.compute.tensors import generator
 from quorate.models._inner_blocks import inner_blocks
 from quorate.models._patch_weights import _WeightedAttention, has_patches, is_coarse, weighted_features
-from quorate.models.open_clip import OpenClip
 from quorate.models.tiny import Tiny
 from tests.support.medical_clips import save_biomedclip, save_medsiglip
 from tests.support.narrow_clips import clip
+from tests.support.product import OpenClip, generator
 
 
 def saved(save, folder, *arguments, **params):

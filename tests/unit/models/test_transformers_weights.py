@@ -11,9 +11,9 @@ import torch
 import transformers
 from PIL import Image
 
+from quorate import ConfigError
 from quorate.models import _export, _siglip, _transformers
-from quorate.models.open_clip import OpenClip
-from quorate.schemas.errors import ConfigError
+from tests.support.product import OpenClip
 from tests.support.transformers_clip import save_clip
 
 TEXTS = ["a picture of a boat", "Two dogs, running!"]

@@ -11,11 +11,10 @@ import pytest
 import torch
 from safetensors.torch import save_file
 
-from quorate.compute.tensors import Tensors
-from quorate.infra.plugins import load
+from quorate import ConfigError
 from quorate.models import _open_clip_names
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
+from quorate.plugin import Choice, Tensors
+from tests.support.product import load
 
 SIZES: dict[str, Any] = {
     "embed_dim": 8,

@@ -7,12 +7,10 @@ import pytest
 
 from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.outcome.absences import sentences
-from quorate.reports import _result, run_document
+from quorate.reports import _result
 from quorate.reports.timeline import TimelineBuilder
-from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.report import Report
-from quorate.schemas.run_records import Event
 from tests.support.card_data import SPLIT, event
+from tests.support.product import Evaluations, Event, Report, run_document
 
 
 def begun(owners: Iterable[str] = "abc", sites: Iterable[str] = "abc", **keys: Any) -> list[Event]:

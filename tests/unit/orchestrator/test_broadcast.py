@@ -3,7 +3,7 @@
 from typing import Any
 
 from quorate.orchestrator.monitoring.broadcast import Broadcast
-from quorate.schemas.run_records import Event
+from tests.support.product import Event
 
 
 def event(name: str, version: int, client: str | None = None, /, **facts: Any) -> Event:

@@ -8,12 +8,10 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.orchestrator.storage import keys
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.errors import BlobError, BlobExists
-from quorate.schemas.messages import BlobRef, Description, Split
+from quorate import BlobError
+from quorate.schemas.errors import BlobExists
 from quorate.schemas.run_records import Commit, LedgerEntry
+from tests.support.product import BlobRef, Commits, Description, FileBlobs, Split, keys
 
 RUN = "r"
 BLOB = BlobRef(key="k", sha256="0" * 64, size=0)

@@ -6,19 +6,16 @@ from typing import Any
 import pytest
 import torch
 
-from quorate.compute.tensors import Tensors
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.learning.method import Traits
+from quorate import BlobError
 from quorate.learning.pipeline import Label, write_update
 from quorate.orchestrator.engine.effects.context import Context
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import sweep
 from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.errors import BlobError, BlobExists, BlobMissing
-from quorate.schemas.messages import ALL, BlobRef, Description, Manifest, Split
-from quorate.schemas.run_records import Accepted, Commit, Event, Final, Held, LedgerEntry, OpenTask, Round
+from quorate.plugin import Tensors, Traits
+from quorate.schemas.errors import BlobExists, BlobMissing
+from quorate.schemas.run_records import Accepted, Commit, Final, Held, LedgerEntry, Round
 from tests.support.contexts import aggregation_after, context_of
+from tests.support.product import ALL, BlobRef, Description, Event, FileBlobs, Manifest, OpenTask, Split, keys, plan
 from tests.support.toys import experiment
 
 RUN = "r"

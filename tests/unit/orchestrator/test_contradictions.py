@@ -5,8 +5,8 @@ import pytest
 
 from quorate.orchestrator.outcome._contradictions import exchanges
 from quorate.orchestrator.outcome._trust import sentences, trust_at
-from quorate.schemas.from_events.evaluations import Evaluations
 from tests.support.card_data import SPLIT, event
+from tests.support.product import Evaluations
 
 RIGHT = [[9, 1, 0], [1, 9, 0], [0, 0, 10]]
 CROSSED = [[0, 10, 0], [9, 1, 0], [0, 0, 10]]

@@ -3,7 +3,7 @@
 from typing import Any
 
 from quorate.orchestrator.engine.core.descriptions import check_descriptions, classes_of
-from quorate.schemas.messages import Description, Split
+from tests.support.product import Description, Split
 
 
 def _says(site: str, **changes: Any) -> Description:

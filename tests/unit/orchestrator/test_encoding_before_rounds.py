@@ -5,10 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.learning.method import Method
 from quorate.orchestrator.engine.effects.encoding import IMAGES_PER_TASK, MOST_PUBLIC, TASKS, Batches
-from quorate.schemas.messages import Description, Manifest, Split
-from quorate.schemas.run_records import OpenTask
+from quorate.plugin import Method
+from tests.support.product import Description, Manifest, OpenTask, Split
 from tests.support.worker_bench import Bench
 
 

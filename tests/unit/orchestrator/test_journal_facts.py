@@ -2,15 +2,12 @@
 
 import pytest
 
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.learning.method import State
 from quorate.orchestrator.engine.core.groups import Roster
 from quorate.orchestrator.engine.effects.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.effects.registration import sites_joined_later
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.messages import ALL, Description, Split
+from quorate.plugin import State
 from tests.support.contexts import context_of
+from tests.support.product import ALL, Commits, Description, FileBlobs, Split, plan
 from tests.support.states import commit_of
 from tests.support.toys import experiment
 

@@ -8,15 +8,15 @@ from pathlib import Path
 import pytest
 from pydantic import ValidationError
 
-from quorate.infra.object_store.blobs import FileBlobs, readable
+from quorate import ConfigError
+from quorate.infra.object_store.blobs import readable
 from quorate.infra.queues.bus import LARGEST, LocalBus
 from quorate.orchestrator.engine.effects.publisher import Publisher
-from quorate.orchestrator.storage import keys
-from quorate.schemas.errors import BlobCorrupt, BlobMissing, ConfigError, GrantRefused
-from quorate.schemas.messages import BlobRef, Ref, Task, TaskReference, read_message
-from quorate.schemas.run_records import OpenTask
+from quorate.schemas.errors import BlobCorrupt, BlobMissing, GrantRefused
+from quorate.schemas.messages import Ref, TaskReference, read_message
 from quorate.workers.execution.blob_client import BlobClient
 from quorate.workers.execution.task_inputs import fetch_task
+from tests.support.product import BlobRef, FileBlobs, OpenTask, Task, keys
 from tests.support.toys import experiment
 
 REF = BlobRef(key="k", sha256="0" * 64, size=0)

@@ -10,14 +10,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from quorate import LeaseLost, SettingsError
 from quorate.infra.clock import VirtualClock
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import CheckedStore
-from quorate.infra.state_store.state import Answer, FileState
+from quorate.infra.state_store.state import Answer
 from quorate.infra.state_store.stream import FileStream
 from quorate.orchestrator.storage import lease as lease_module
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
-from quorate.schemas.errors import BlobUnavailable, LeaseLost, SettingsError, StoreUnavailable
+from tests.support.product import BlobUnavailable, FileBlobs, FileState, StoreUnavailable
 from tests.support.slow_blobs import SlowBlobs
 
 

@@ -5,15 +5,11 @@ from pathlib import Path
 import pytest
 
 from quorate.infra.queues.bus import LocalBus
-from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.engine.core import facts
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.engine.effects.liveness import LOST_AFTER, SETTLE_S, LivenessMonitor
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
-from quorate.schemas.messages import Manifest
-from quorate.schemas.rounds import Rounds
-from quorate.schemas.run_records import OpenTask
+from tests.support.product import FileState, Manifest, OpenTask, Rounds, plan
 from tests.support.states import (
     applied,
     ask,

@@ -3,13 +3,11 @@
 import pytest
 
 import quorate
-from quorate.api.functions import read
 from quorate.orchestrator.outcome import new_owners
 from quorate.reports import _result
-from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.report import Accuracies, Best, HeldOut, Report
-from quorate.schemas.run_records import Event
+from quorate.schemas.report import Accuracies, Best, HeldOut
 from tests.support.layouts import photos, table
+from tests.support.product import Evaluations, Event, Report, read
 
 
 def warned(**scores):

@@ -7,16 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from quorate import QuorateError
 from quorate.infra.clock import VirtualClock
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.state_store.state import FileState
 from quorate.infra.state_store.stream import START, FileStream
 from quorate.orchestrator.audit.auditor import audit_folder
-from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.run_folder import read_report
-from quorate.schemas.errors import QuorateError
-from quorate.schemas.messages import BlobRef
 from tests.support.catalog import archive
+from tests.support.product import BlobRef, FileBlobs, FileState, read_journal
 
 GIGABYTE = 2**30
 

@@ -2,10 +2,9 @@
 
 import pytest
 
-from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.queues.bus import LocalBus
 from quorate.orchestrator.engine.effects.publisher import Publisher
-from quorate.schemas.run_records import OpenTask
+from tests.support.product import FileBlobs, OpenTask
 from tests.support.states import BLOB
 from tests.support.toys import experiment
 

@@ -10,14 +10,12 @@ from typing import Any
 
 import pytest
 
+from quorate import ConfigError
 from quorate.orchestrator.engine.core.round_rule import Close, Progress, Retry, Wait, decide
-from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.simulation.latencies.trace import Trace
 from quorate.orchestrator.simulation.presences.sessions import Sessions
 from quorate.orchestrator.simulation.simulator import Simulator
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.rounds import Rounds
-from quorate.schemas.run_records import OpenTask
+from tests.support.product import OpenTask, Rounds, plan, read_experiment
 from tests.support.toys import experiment
 
 

@@ -18,13 +18,13 @@ from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.reports.run_screen import print_report, print_summary
 from quorate.reports.timeline import TimelineBuilder
-from quorate.schemas.causes import Cause
 from quorate.schemas.messages import overdue
-from quorate.schemas.report import Accuracies, HeldOut, Report
-from quorate.schemas.run_records import Event, LedgerEntry
+from quorate.schemas.report import Accuracies, HeldOut
+from quorate.schemas.run_records import LedgerEntry
 from quorate.schemas.scores.benefit import Benefit, Gain
 from quorate.schemas.scores.headline import Headline
 from quorate.schemas.scores.intervals import share_of
+from tests.support.product import Cause, Event, Report
 from tests.support.toys import experiment
 
 SIX = {"in_flight": 8, "quorum": 6}

@@ -7,13 +7,12 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.local.free_ports import free_port, is_free
+from quorate import SettingsError
+from quorate.infra.local.free_ports import is_free
 from quorate.orchestrator.engine.effects import admission, stacks, update_checks
 from quorate.orchestrator.monitoring.prometheus import LOST, NAMED_CLIENTS, VALUES, Metrics, reason_label, serve
-from quorate.schemas.causes import Cause
-from quorate.schemas.errors import SettingsError
-from quorate.schemas.run_records import Event
 from tests.support.capabilities import HAS_PROC
+from tests.support.product import Cause, Event, free_port
 from tests.support.toys import experiment
 
 Labels = dict[str, str]

@@ -4,13 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.runtime import Runtime, connect
-from quorate.infra.settings import Settings
+from quorate import BlobError, ConfigError
 from quorate.orchestrator.run import store_experiment, stored_experiment
-from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
-from quorate.schemas.base import canonical
-from quorate.schemas.errors import BlobError, ConfigError
+from tests.support.product import Runtime, Settings, canonical, connect, keys
 from tests.support.toys import experiment
 
 KEPT = canonical(experiment())

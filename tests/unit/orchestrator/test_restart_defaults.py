@@ -2,14 +2,11 @@
 
 import pytest
 
-from quorate.api.functions import read
-from quorate.orchestrator.experiment.loader import plan
+from quorate import ConfigError
 from quorate.orchestrator.run import continues
-from quorate.schemas.base import canonical
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
 from quorate.workers.governance.approvals import experiment_hash
 from tests.support.hospitals import BACKBONE
+from tests.support.product import Experiment, canonical, plan, read
 
 FOUR = ["a", "b", "c", "d"]
 FEDCLIP = {"name": "r", "sites": FOUR, "model": BACKBONE, "method": "fedclip"}

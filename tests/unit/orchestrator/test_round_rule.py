@@ -9,8 +9,6 @@ import torch
 from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st
 
-from quorate.compute.tensors import Tensors
-from quorate.learning.method import State
 from quorate.learning.methods.fedavg import FedAvg
 from quorate.orchestrator.aggregators.mean import Mean
 from quorate.orchestrator.engine.core.round_rule import (
@@ -23,8 +21,8 @@ from quorate.orchestrator.engine.core.round_rule import (
     needed,
     quorum_at,
 )
-from quorate.schemas.messages import ALL
-from quorate.schemas.rounds import Rounds
+from quorate.plugin import State, Tensors
+from tests.support.product import ALL, Rounds
 
 SLOW = (HealthCheck.too_slow, HealthCheck.filter_too_much)
 """A busy machine is no fault of the code."""

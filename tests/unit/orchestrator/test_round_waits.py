@@ -8,9 +8,7 @@ from quorate.orchestrator.engine.core.facts import Merged, UpdateAccepted
 from quorate.orchestrator.engine.core.groups import Roster
 from quorate.orchestrator.engine.core.mode import Demand, Mode
 from quorate.schemas.decisions import Closed, Retried
-from quorate.schemas.messages import ALL, ClientResult
-from quorate.schemas.rounds import Rounds
-from quorate.schemas.run_records import OpenTask
+from tests.support.product import ALL, ClientResult, OpenTask, Rounds
 from tests.support.states import BLOB, NoSimulation, applied, ask, state_of
 
 ROUNDS = Rounds(in_flight=1, quorum=1, floor=1, deadline_s=60, retries=1)

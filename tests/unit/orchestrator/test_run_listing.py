@@ -6,10 +6,9 @@ from types import SimpleNamespace
 import pytest
 from structlog.testing import capture_logs
 
-from quorate.infra import settings
-from quorate.orchestrator.service.spool import Spool
 from quorate.reports.run_catalog import RunCatalog
 from tests.support.capabilities import as_nobody
+from tests.support.product import Spool, settings
 
 
 @pytest.mark.parametrize("file", ["report.json", "submission.json"])

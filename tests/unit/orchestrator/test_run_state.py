@@ -9,15 +9,14 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
+from quorate import AggregationError
 from quorate.orchestrator.engine.core import facts, owners
 from quorate.orchestrator.engine.core.groups import Roster
 from quorate.orchestrator.engine.core.state import RunState
-from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Closed, Resent
-from quorate.schemas.errors import AggregationError
-from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description, Manifest, Rejected, Split
-from quorate.schemas.rounds import Rounds
-from quorate.schemas.run_records import Commit, LedgerEntry, OpenTask, Round
+from quorate.schemas.messages import Rejected
+from quorate.schemas.run_records import Commit, LedgerEntry, Round
+from tests.support.product import ALL, BlobRef, Cause, ClientResult, Description, Manifest, OpenTask, Rounds, Split
 from tests.support.states import (
     applied,
     ask,

@@ -6,11 +6,9 @@ import pytest
 
 from quorate.orchestrator.engine.core.decide import rounds, training
 from quorate.orchestrator.engine.core.round_rule import Progress
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
-from quorate.schemas.messages import BlobRef, Description, Split
-from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import Commit
+from tests.support.product import BlobRef, Description, Rounds, Split, plan
 from tests.support.states import (
     ask,
     loaded,

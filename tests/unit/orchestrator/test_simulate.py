@@ -7,11 +7,10 @@ from typing import Any
 
 import pytest
 
-from quorate.orchestrator.experiment.loader import plan
+from quorate import ConfigError
 from quorate.orchestrator.simulation.latencies.lognormal import Lognormal
 from quorate.orchestrator.simulation.simulator import Simulator
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.run_records import OpenTask
+from tests.support.product import OpenTask, plan
 from tests.support.toys import experiment
 
 

@@ -12,15 +12,11 @@ from quorate.orchestrator.engine.core.decide import course, decide, stages
 from quorate.orchestrator.engine.core.site import Status, StatusName
 from quorate.orchestrator.engine.core.site_status import GONE_S
 from quorate.orchestrator.engine.core.state import Pause, Phase
-from quorate.orchestrator.experiment.loader import plan
-from quorate.schemas.causes import Cause, Stop
 from quorate.schemas.decisions import Postponed, Stopped
 from quorate.schemas.experiment import START_S
-from quorate.schemas.messages import Description
-from quorate.schemas.rounds import Rounds
-from quorate.schemas.run_records import OpenTask
 from quorate.workers.execution.site import RENEW_S
 from tests.support.four_sites import joint
+from tests.support.product import Cause, Description, OpenTask, Rounds, Stop, plan
 from tests.support.sources import ROOT
 from tests.support.states import (
     applied,

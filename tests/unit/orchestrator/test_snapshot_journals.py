@@ -1,7 +1,7 @@
 """How the journal of a snapshot is told from that of a run."""
 
 from quorate.orchestrator.storage.snapshots import is_snapshot, last_event
-from quorate.schemas.run_records import Event
+from tests.support.product import Event
 
 
 def test_a_journal_without_an_end_is_not_that_of_a_snapshot():

@@ -4,22 +4,19 @@ import pytest
 
 from quorate.infra.clock import Clock
 from quorate.infra.queues.bus import LocalBus
-from quorate.infra.state_store.state import FileState, site_beat
+from quorate.infra.state_store.state import site_beat
 from quorate.orchestrator.engine.core import facts
 from quorate.orchestrator.engine.core.decide import attendance
 from quorate.orchestrator.engine.core.state import ATTEMPTS
 from quorate.orchestrator.engine.effects.liveness import LOST_AFTER, SETTLE_S, LivenessMonitor
 from quorate.orchestrator.engine.effects.unwanted_tasks import is_unwanted
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.schemas.activity import Activity
-from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Offline, Postponed, Resent
 from quorate.schemas.messages import TaskFailure, attempt_id
-from quorate.schemas.rounds import Rounds
-from quorate.schemas.run_records import OpenTask
 from quorate.schemas.withdrawals import SentTask
 from tests.support.four_sites import joint
+from tests.support.product import Cause, FileState, OpenTask, Rounds, plan
 from tests.support.states import applied, mark_sent, mark_started, state_of
 from tests.support.toys import experiment
 

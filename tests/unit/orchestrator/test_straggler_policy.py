@@ -6,15 +6,14 @@ from quorate.orchestrator.engine.core import facts
 from quorate.orchestrator.engine.core.groups import Roster
 from quorate.orchestrator.engine.core.stragglers import required_owners
 from quorate.orchestrator.engine.effects import awaited_clients
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.straggler_policy import Reason, about_slow_sites
 from quorate.reports.timeline_text import waiting_for
 from quorate.schemas.decisions import Invited, Offline
 from quorate.schemas.events import first
-from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description, Split
-from quorate.schemas.run_records import OpenTask, Round
+from quorate.schemas.run_records import Round
 from quorate.schemas.waiting import WaitingEvent
 from tests.support.four_sites import FOUR, joint
+from tests.support.product import ALL, BlobRef, ClientResult, Description, OpenTask, Split, plan
 from tests.support.states import (
     applied,
     set_site,

@@ -5,13 +5,12 @@ from typing import Any
 import pytest
 import torch
 
+from quorate import RunFailed
 from quorate.learning.inference.adapter_file import flatten_groups
 from quorate.orchestrator.outcome import summary
-from quorate.reports import run_document
-from quorate.schemas.errors import RunFailed
-from quorate.schemas.messages import ALL
-from quorate.schemas.report import HeldOut, Report
-from quorate.schemas.run_records import Event, LedgerEntry
+from quorate.schemas.report import HeldOut
+from quorate.schemas.run_records import LedgerEntry
+from tests.support.product import ALL, Event, Report, run_document
 from tests.support.summary_events import DESCRIBED, FINISHED, SHA256, STARTED, WALL, make_event
 
 

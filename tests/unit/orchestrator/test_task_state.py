@@ -7,9 +7,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from quorate.infra.timer_queue import TimerQueue
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
-from quorate.schemas.run_records import OpenTask
+from tests.support.product import OpenTask, plan
 from tests.support.toys import experiment
 
 SLOW = (HealthCheck.too_slow,)

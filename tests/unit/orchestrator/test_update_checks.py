@@ -14,28 +14,37 @@ import torch
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from quorate.compute.tensors import Tensors, pack, size
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.plugins import load
+from quorate import BlobError, CodecError
+from quorate.compute.tensors import size
 from quorate.learning.codecs.cvlc import Cvlc
 from quorate.learning.codecs.fp16 import Fp16
 from quorate.learning.codecs.raw import Raw
-from quorate.learning.method import State
-from quorate.learning.pipeline import Codec, Label, write_update
+from quorate.learning.pipeline import Label, write_update
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.engine.effects import admission
 from quorate.orchestrator.engine.effects.admission import Admission
 from quorate.orchestrator.engine.effects.update_checks import admit, form_mismatch, implausible, largest
-from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import referenced
-from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.base import Choice, Frozen, digest
-from quorate.schemas.errors import BlobError, CodecError
-from quorate.schemas.messages import ALL, BlobRef, ClientResult, Manifest, Rejected
-from quorate.schemas.run_records import Commit, Event, LedgerEntry, OpenTask
+from quorate.plugin import Choice, Codec, Frozen, State, Tensors
+from quorate.schemas.messages import Rejected
+from quorate.schemas.run_records import Commit, LedgerEntry
 from quorate.schemas.scores.class_scores import Predictions
 from tests.support import contexts
+from tests.support.product import (
+    ALL,
+    BlobRef,
+    ClientResult,
+    Commits,
+    Event,
+    FileBlobs,
+    Manifest,
+    OpenTask,
+    digest,
+    keys,
+    load,
+    pack,
+    plan,
+)
 from tests.support.states import (
     ask,
     expire,

@@ -11,10 +11,10 @@ from quorate.orchestrator.engine.effects.update_checks import unusable_personal_
 from quorate.orchestrator.outcome import summary
 from quorate.reports import run_screen
 from quorate.reports.run_document import verdicts
-from quorate.schemas.messages import BlobRef, ClientResult
-from quorate.schemas.run_records import Candidate, OpenTask, Validation
+from quorate.schemas.run_records import Candidate, Validation
 from quorate.schemas.scores.benefit import Benefit
 from quorate.schemas.scores.class_scores import Predictions
+from tests.support.product import BlobRef, ClientResult, OpenTask
 from tests.support.summary_events import DESCRIBED, FINISHED, SHA256, STARTED, make_event
 
 

@@ -6,12 +6,11 @@ import pytest
 
 from quorate.orchestrator.engine.core.start import Start
 from quorate.orchestrator.engine.effects.awaited_clients import show_start
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.events import first
-from quorate.schemas.run_records import OpenTask
 from quorate.schemas.waiting import WaitingEvent
 from tests.support.four_sites import joint
+from tests.support.product import OpenTask, plan
 from tests.support.states import set_site, state_of
 
 

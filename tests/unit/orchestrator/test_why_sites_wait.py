@@ -2,12 +2,11 @@
 
 import pytest
 
-from quorate.api.functions import read
-from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.preflight import floor_warnings
 from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
 from quorate.schemas.from_events.protection import protection_label
 from tests.support.hospitals import BACKBONE
+from tests.support.product import plan, read
 
 NO_RUNNING_SUM = {"secure_aggregation": {"running_sum": False}}
 CURE = "In a new run with secure_aggregation.running_sum: true and four or more sites, the others go on."

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from quorate import DataError
 from quorate.data.reading.file_tree import list_files
 from quorate.pixels import folder_walk
 from quorate.pixels.decoding import find_images
-from quorate.schemas.errors import DataError
 from quorate.use.export import decoding_copy
 from tests.support.layouts import photos, texts
 from tests.support.scans import scans

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from quorate import DataError
 from quorate.pixels import image_files
-from quorate.schemas.errors import DataError
 
 
 @pytest.fixture

@@ -9,11 +9,11 @@ import pytest
 from quorate.reports.comparison import compare
 from quorate.reports.comparison_estimates import Score, over_seeds
 from quorate.reports.comparison_files import as_csv, as_latex
-from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events._image_sets import digests
 from quorate.schemas.scores.intervals import wilson
 from quorate.schemas.splits import SplitRecord
 from tests.support.comparisons import event, shown
+from tests.support.product import Experiment
 
 T2 = 4.303
 """Student's t, two-sided 95 %, with two degrees of freedom."""

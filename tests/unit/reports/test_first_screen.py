@@ -9,15 +9,15 @@ import pytest
 from rich.console import Console
 
 from quorate.orchestrator.outcome import summary
-from quorate.reports import as_markdown, next_steps, run_document, run_screen
+from quorate.reports import as_markdown, next_steps, run_screen
 from quorate.reports.html.file import notebook_text
 from quorate.reports.html.page import render
 from quorate.reports.html.templates import template
 from quorate.reports.screen import HEIGHT
 from quorate.schemas.scores.class_scores import ClassScores
-from quorate.use.export import model_card
 from tests.support import page_data
 from tests.support.card_data import event, told
+from tests.support.product import model_card, run_document
 
 JARGON = re.compile(
     r"(?i)\b(fold|constant|floor|visitor|share|quorum|zero-shot|inner block|settled|logistic|tiny test|worth)"

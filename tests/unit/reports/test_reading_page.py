@@ -10,12 +10,13 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from quorate.data.images import NO_CLASS, Images, build_images
+from quorate.data.images import NO_CLASS
 from quorate.data.splitting.owners import owners_of
 from quorate.discovery.check.close_pairs import closest_pairs
+from quorate.plugin import Images, build_images
 from quorate.reports.html import reading_page as module
-from quorate.schemas.experiment import Data
 from tests.support.alike_images import bursts, listed, scene
+from tests.support.product import Data
 
 ODD = "<script>&\"'"
 

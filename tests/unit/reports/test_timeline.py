@@ -13,7 +13,6 @@ from quorate.infra.state_store.stream import Entry
 from quorate.infra.terminal import formatting
 from quorate.reports import timeline_text
 from quorate.reports.timeline import OpenRound, TimelineBuilder
-from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Asked, Decision, Expired, Resent, Retried
 from quorate.schemas.from_events.timeline import (
     LateUpdate,
@@ -23,8 +22,9 @@ from quorate.schemas.from_events.timeline import (
     RunTimeline,
     TimelineRound,
 )
-from quorate.schemas.messages import BlobRef, ClientResult, Manifest, TaskFailure
-from quorate.schemas.run_records import Accepted, Commit, Event, OpenTask
+from quorate.schemas.messages import TaskFailure
+from quorate.schemas.run_records import Accepted, Commit
+from tests.support.product import BlobRef, Cause, ClientResult, Event, Manifest, OpenTask
 
 REF = BlobRef(key="runs/r/x", sha256="0" * 64, size=1)
 

@@ -1,8 +1,8 @@
 """A stored report without a headline gets it from the journal of its run."""
 
 from quorate.schemas.migrations.headlines import with_headline
-from quorate.schemas.report import Best, Report
-from quorate.schemas.run_records import Event
+from quorate.schemas.report import Best
+from tests.support.product import Event, Report
 
 
 def test_the_last_and_the_best_version_each_get_their_own_headline():

@@ -6,10 +6,10 @@ import pickle
 
 import pytest
 
+from quorate import ConfigError
 from quorate.api.hints import Datasets, Python, python_hints
 from quorate.infra.terminal.host_commands import HostCommands
 from quorate.schemas.advice import Command, Either, Flag, Flags, Wording, joined, render
-from quorate.schemas.errors import ConfigError
 
 RULES = "run --resume: box submit --resume\nup, service: box up\nreport * --html: once {}\n*: box {}"
 HOST = HostCommands.parse(RULES, ["run", "runs"])

@@ -6,16 +6,10 @@ import json
 import pytest
 from pydantic import ValidationError
 
+from quorate import BlobError, QuorateError
 from quorate.schemas.causes import Cause, Reason, Stop
 from quorate.schemas.decisions import Expired, read_entry
-from quorate.schemas.errors import (
-    ApprovalPending,
-    BlobError,
-    GrantRefused,
-    KeyExpired,
-    QuorateError,
-    StillEncoding,
-)
+from quorate.schemas.errors import ApprovalPending, GrantRefused, KeyExpired, StillEncoding
 from quorate.schemas.messages import TaskFailure, to_loop
 from quorate.schemas.migrations import causes as stored_causes
 from quorate.schemas.run_records import read_event

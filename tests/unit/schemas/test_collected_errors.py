@@ -1,8 +1,8 @@
 import pytest
 
+from quorate import DataError
 from quorate.schemas import collected_errors
 from quorate.schemas.collected_errors import ErrorCollector
-from quorate.schemas.errors import DataError
 
 
 def _look(count: int, wrong: set[int]) -> int:

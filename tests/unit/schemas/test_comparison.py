@@ -5,16 +5,15 @@ from typing import Any
 
 import pytest
 
+from quorate import ConfigError
 from quorate.cli.multi_seed import MAX_SEEDS, parse_seeds
 from quorate.orchestrator.outcome.confidence_intervals import mean_interval
 from quorate.reports.comparison import compare, round_mode
-from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events._image_sets import digests
 from quorate.schemas.from_events.comparison import Estimate
-from quorate.schemas.rounds import Rounds
-from quorate.schemas.run_records import Event
 from quorate.schemas.splits import SplitRecord
 from tests.support.comparisons import event, shown
+from tests.support.product import Event, Rounds
 from tests.support.toys import experiment
 
 T = {1: 12.706, 4: 2.776}

@@ -7,13 +7,10 @@ import pytest
 
 from quorate.orchestrator.outcome import harmed_sites
 from quorate.orchestrator.outcome.summary import build_report
-from quorate.orchestrator.storage import run_folder
-from quorate.schemas.base import canonical
 from quorate.schemas.from_events.decline import RELEASED, RISK, decline_at, decline_in
-from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.run_records import Event
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.schemas.scores.ranking import AUC, ZERO_SHOT_AUC
+from tests.support.product import Evaluations, Event, canonical, run_folder
 
 CLASSES = ["boat", "fish", "cup"]
 PRIVATE = {"sites": ["ann"], "privacy": {"epsilon": 8, "unit": "image"}}

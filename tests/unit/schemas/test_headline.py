@@ -5,12 +5,12 @@ from scipy.stats import binomtest
 
 from quorate.orchestrator.engine.core import validation
 from quorate.orchestrator.outcome.summary import scores_at
-from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.headline import headline_at
-from quorate.schemas.run_records import Candidate, Event, Validation
+from quorate.schemas.run_records import Candidate, Validation
 from quorate.schemas.scores.class_scores import ClassScores
 from quorate.schemas.scores.headline import Headline
 from quorate.schemas.scores.intervals import share_of, wilson
+from tests.support.product import Evaluations, Event
 
 
 def reported(**owners):

@@ -9,7 +9,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from pydantic import BaseModel, SecretStr, ValidationError
 
-from quorate.schemas.base import Frozen, canonical, derive, digest
+from quorate.plugin import Frozen
+from quorate.schemas.base import derive
 from quorate.schemas.decisions import DECISION
 from quorate.schemas.messages import (
     ClientResult,
@@ -20,6 +21,7 @@ from quorate.schemas.messages import (
     Split,
 )
 from tests.support.messages import BLOB, FAILURE, MANIFEST, OUTLET, REF, SECRET, TASK, make_grant
+from tests.support.product import canonical, digest
 
 SLOW = (HealthCheck.too_slow,)
 """A busy machine is no fault of the code."""

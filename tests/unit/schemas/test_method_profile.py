@@ -9,18 +9,17 @@ import types
 
 import pytest
 
+from quorate import PluginError
 from quorate.infra.formats.yaml_files import Document
-from quorate.infra.plugins import names, plugin_class
-from quorate.learning.method import Method
+from quorate.infra.plugins import plugin_class
 from quorate.learning.methods.fedavg import FedAvg
 from quorate.learning.opening import Opening, load_method
 from quorate.orchestrator.experiment.inherited_params import inheriting
 from quorate.orchestrator.experiment.loader import parse_experiment
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import PluginError
-from quorate.schemas.experiment import Experiment
+from quorate.plugin import Choice, Method
 from quorate.schemas.method_profile import MethodProfile, profile_of
 from quorate.schemas.rounds import LONGEST_TASK_S
+from tests.support.product import Experiment, names
 from tests.support.sources import ROOT, product_files
 
 PACKAGE = "quorate.learning.methods"

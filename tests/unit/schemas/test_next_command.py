@@ -7,15 +7,16 @@ import pytest
 
 from quorate.cli.run import print_result
 from quorate.learning import methods
-from quorate.reports import _result, next_steps, run_document, run_screen
+from quorate.reports import _result, next_steps, run_screen
 from quorate.reports.run_document import verdicts
 from quorate.schemas.method_profile import profile_of
-from quorate.schemas.report import Accuracies, Report
+from quorate.schemas.report import Accuracies
 from quorate.schemas.scores._trust import Contradiction, CopyCounts, NearCopies, Trust
 from quorate.schemas.scores.benefit import Benefit, Gain
 from quorate.schemas.scores.headline import Headline
 from quorate.schemas.scores.intervals import share_of
 from quorate.use.client_model import has_personal_models
+from tests.support.product import Report, run_document
 
 
 def _report(name: str, benefit: Benefit | None = None) -> Report:

@@ -6,9 +6,9 @@ import pytest
 
 from quorate.infra.state_store.state import site_beat
 from quorate.schemas.activity import Activity
-from quorate.schemas.errors import StoreUnavailable
 from quorate.schemas.messages import attempt_id
 from quorate.workers.celery_worker import Process
+from tests.support.product import StoreUnavailable
 from tests.support.world import Fuse, HandClock, MemoryState
 
 

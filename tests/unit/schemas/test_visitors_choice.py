@@ -4,15 +4,12 @@ import pytest
 from pydantic import ValidationError
 
 from quorate.reports import visitors
-from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.visitors import VisitorsChoice
-from quorate.schemas.messages import ClientResult
-from quorate.schemas.policy import Policy
-from quorate.schemas.run_records import Event
 from quorate.schemas.scores._doubt import Confidence, PooledDoubt
 from quorate.schemas.scores.visitors import MixCounts
 from quorate.schemas.zero_shot_share import ACCURACIES
 from quorate.workers.governance.withheld_scores import allowed_part
+from tests.support.product import ClientResult, Evaluations, Event, Policy
 
 COMMON = {"images": 100, "main": 90, "mixed": (90, 90, 88, 85)}
 HELD_OUT = {0: 0.6, 0.25: 0.7, 0.5: 0.8, 0.75: 0.9}

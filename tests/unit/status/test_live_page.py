@@ -10,11 +10,8 @@ from unittest.mock import Mock
 import pytest
 
 from quorate.infra.access.key_folder import KeyFolder
-from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.settings import Settings
 from quorate.infra.sites.status import SiteStatus
-from quorate.orchestrator.service.spool import Spool, Submission
-from quorate.orchestrator.storage import keys
+from quorate.orchestrator.service.spool import Submission
 from quorate.reports.timeline import without_delayed
 from quorate.schemas.from_events.timeline import LateUpdate, MissingUpdate, Resending, RunTimeline, TimelineRound
 from quorate.schemas.from_events.version_scores import VersionScores
@@ -28,6 +25,7 @@ from quorate.status.live_page import STALE_S, render
 from quorate.status.run_rows import Row
 from quorate.status.snapshot import Detail, Snapshot, Snapshots
 from tests.stack.servers import eventually
+from tests.support.product import FileBlobs, Settings, Spool, keys
 
 NOW = 1_800_000_000.0
 

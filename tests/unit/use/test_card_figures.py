@@ -4,9 +4,8 @@ import pytest
 import torch
 
 from quorate.learning.adapters.lora import Lora
-from quorate.learning.methods.logistic import Logistic
-from quorate.use.export import model_card
 from tests.support.card_data import DESCRIBED, event, told
+from tests.support.product import Logistic, model_card
 
 EVALUATED = (
     event("evaluated", "a", 0, accuracy=0.25, zero_shot=0.25, examples=4.0),

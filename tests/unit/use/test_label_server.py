@@ -10,9 +10,9 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from quorate import ConfigError
 from quorate.pixels import decoding
 from quorate.pixels.image_transform import ImageTransform
-from quorate.schemas.errors import ConfigError
 from quorate.use.labelling import own_browser, routes, server
 from quorate.use.labelling.pictures import LONGEST_SIDE, picture_of
 from tests.support.dicom_files import SECRET as PATIENT

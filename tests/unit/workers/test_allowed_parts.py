@@ -6,8 +6,6 @@ from typing import Any
 import pytest
 from pydantic import create_model
 
-from quorate.schemas.messages import ClientResult, Description, Manifest
-from quorate.schemas.policy import Policy
 from quorate.schemas.scores._doubt import Margins
 from quorate.schemas.scores._paired import Paired
 from quorate.schemas.scores.class_scores import Predictions
@@ -15,6 +13,7 @@ from quorate.workers.execution import worker
 from quorate.workers.governance import withheld_scores
 from quorate.workers.governance.withheld_scores import allowed_part
 from quorate.workers.scoring import evaluator
+from tests.support.product import ClientResult, Description, Manifest, Policy
 from tests.support.site_federation import site_in
 from tests.support.worker_bench import Bench
 

@@ -4,12 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.schemas.experiment import Data
 from quorate.workers.execution import bandwidth
 from quorate.workers.execution.bandwidth import BandwidthMeter, too_slow
 from quorate.workers.execution.failures import failure_code, public_message
-from quorate.workers.execution.site import Site
 from tests.support.policies import site_data
+from tests.support.product import Data, Site
 
 MBIT = 1_000_000 / 8
 

@@ -13,11 +13,11 @@ import pytest
 from pydantic import SecretStr
 
 from quorate.infra.object_store import presigned
-from quorate.schemas.base import digest
-from quorate.schemas.errors import BlobCorrupt, BlobMissing, BlobUnavailable, ConnectionTooSlow, GrantRefused
-from quorate.schemas.messages import BlobRef, Grant, Ref, UploadTarget
+from quorate.schemas.errors import BlobCorrupt, BlobMissing, ConnectionTooSlow, GrantRefused
+from quorate.schemas.messages import Grant, Ref, UploadTarget
 from quorate.workers.execution import bandwidth, blob_client
 from quorate.workers.execution.blob_client import BlobClient, FutureUpload
+from tests.support.product import BlobRef, BlobUnavailable, digest
 
 DATA = bytes(range(256)) * 1000
 REF = BlobRef(key="k", sha256=digest(DATA), size=len(DATA))

@@ -12,8 +12,8 @@ from quorate.schemas.errors import ApprovalPending
 from quorate.schemas.site_records import SentRecord
 from quorate.workers.governance import budget
 from quorate.workers.governance.approvals import experiment_hash
-from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.site_file import read_site_file
+from tests.support.product import Ledger
 from tests.support.site_federation import command
 from tests.support.toys import experiment
 

@@ -7,18 +7,18 @@ from types import SimpleNamespace
 
 import pytest
 
+from quorate import StoreError
 from quorate.infra.disk.files import store_errors
 from quorate.infra.state_store.state import disk_faults, hang_beat
 from quorate.orchestrator.monitoring.actions import actions
-from quorate.schemas.causes import Cause
 from quorate.schemas.disk_faults import DiskFault, fault_in
-from quorate.schemas.errors import StoreError
 from quorate.schemas.waiting import Trouble
 from quorate.workers.execution.failures import task_failure
 from quorate.workers.governance import disk_check, disk_reports
 from quorate.workers.governance.disk_check import disk_fault
 from quorate.workers.governance.disk_reports import FAILED_START_S, VALID_S, reporting_disk
 from quorate.workers.governance.ledger import FILE
+from tests.support.product import Cause
 
 
 def refuse(monkeypatch, number):

@@ -8,7 +8,7 @@ from quorate.schemas.site_records import SentRecord
 from quorate.schemas.withdrawals import final_line, state_line
 from quorate.workers.governance import run_states
 from quorate.workers.governance._run_files import has_reached_end
-from quorate.workers.governance.kept_results import KeptResults
+from tests.support.product import KeptResults
 
 
 @pytest.mark.parametrize(("final", "has_ended"), [(3, True), (4, False)])

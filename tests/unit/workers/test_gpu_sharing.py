@@ -11,14 +11,15 @@ from unittest.mock import Mock
 import pytest
 import torch
 
+from quorate import SettingsError
 from quorate.cli import up
 from quorate.cli.compose import owners_file
-from quorate.infra import activity, settings
+from quorate.infra import activity
 from quorate.learning.optimiser import Sgd
-from quorate.schemas.errors import SettingsError
 from quorate.workers import celery_worker
 from quorate.workers.child_device import ChildDevice
 from quorate.workers.execution import gpu_watch, heartbeat, idle_gpu
+from tests.support.product import settings
 from tests.support.worker_bench import CLASSES, Bench
 
 CUDA = torch.device("cuda")

@@ -5,15 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from quorate.data.encoding.features import Features
 from quorate.infra import activity
-from quorate.schemas.base import canonical
-from quorate.schemas.experiment import Data, Setting
+from quorate.schemas.experiment import Setting
 from quorate.schemas.withdrawals import MARKS, state_line, states_id
 from quorate.workers.execution import idle_gpu, targets
-from quorate.workers.execution.site import Site
-from quorate.workers.governance.approvals import Approvals
 from tests.support.policies import site_data
+from tests.support.product import Approvals, Data, Features, Site, canonical
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.toys import paint, table
 from tests.support.up_process import eventually

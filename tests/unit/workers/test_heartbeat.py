@@ -6,8 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.schemas.messages import BlobRef, Ref, Task
+from quorate.schemas.messages import Ref
 from quorate.workers.execution import blob_client, heartbeat
+from tests.support.product import BlobRef, Task
 
 SETTING = Ref(blob=BlobRef(key="setting", sha256="0" * 64, size=1))
 TASK = Task(run="r", task_id="t", kind="train", base=0, deadline_s=600, setting=SETTING, seed=0)

@@ -10,10 +10,11 @@ import structlog
 
 from quorate.data.feature_cache.sqlite_store import SqliteStore
 from quorate.infra.state_store.stream import START
-from quorate.schemas.errors import LedgerError, StoreUnavailable
+from quorate.schemas.errors import LedgerError
 from quorate.schemas.site_records import SentRecord
 from quorate.workers.execution import heartbeat
-from quorate.workers.governance.ledger import FILE, Ledger
+from quorate.workers.governance.ledger import FILE
+from tests.support.product import Ledger, StoreUnavailable
 from tests.support.site_federation import command, ledger_of, site_in
 from tests.support.worker_bench import Bench
 

@@ -9,18 +9,19 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from quorate.infra.state_store.state import FileState, claim_name
+from quorate import ConfigError
+from quorate.infra.state_store.state import claim_name
 from quorate.learning.privacy.accounting import cost_of
-from quorate.schemas.errors import ConfigError, LedgerOutOfDate
-from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.errors import LedgerOutOfDate
+from quorate.schemas.experiment import SiteData
 from quorate.schemas.site_records import SentRecord, Tally
 from quorate.workers import celery_worker, site_start
 from quorate.workers.execution import site as sites
 from quorate.workers.execution.site import claimed
 from quorate.workers.governance.gate import Gate
-from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.site_file import read_site_file
 from quorate.workers.governance.tally import Shortfall, Witness, WitnessedStream
+from tests.support.product import Data, FileState, Ledger
 from tests.support.site_federation import command
 from tests.support.toys import experiment
 

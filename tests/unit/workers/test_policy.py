@@ -6,23 +6,23 @@ from typing import Any
 
 import pytest
 
+from quorate import ConfigError
 from quorate.infra.clock import VirtualClock
 from quorate.infra.state_store.stream import FileStream
 from quorate.learning.pipeline import Label, write_update
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError, Refused
-from quorate.schemas.messages import ClientResult, Task
+from quorate.plugin import Choice
+from quorate.schemas.errors import Refused
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import Protection
 from quorate.schemas.scores.class_scores import LabelCounts, Predictions
 from quorate.schemas.scores.histograms import Histogram
 from quorate.workers.execution.resources import Resources
-from quorate.workers.execution.site import Site
 from quorate.workers.governance import refusals
 from quorate.workers.governance.approvals import experiment_hash
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.site_file import read_site_file
 from quorate.workers.governance.withheld_scores import allowed_part
+from tests.support.product import ClientResult, Site, Task
 from tests.support.site_federation import TOY, command, ledger_of, site_in
 from tests.support.toys import experiment
 from tests.support.worker_bench import Bench

@@ -6,8 +6,9 @@ import pytest
 import torch
 
 from quorate.schemas.errors import BlobCorrupt, BlobMissing
-from quorate.schemas.messages import BlobRef, ClientSlot, Ref
+from quorate.schemas.messages import ClientSlot, Ref
 from quorate.workers.execution.private_state import DAY_S, KEPT_VERSIONS, PrivateFiles
+from tests.support.product import BlobRef
 
 
 def _slot(ref: BlobRef | None = None) -> ClientSlot:

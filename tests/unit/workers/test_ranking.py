@@ -4,9 +4,9 @@ import pytest
 import torch
 from sklearn.metrics import roc_auc_score
 
-from quorate.compute.tensors import generator
 from quorate.schemas.scores._paired import difference
 from quorate.workers.scoring.ranking import mean_auc, paired_auc
+from tests.support.product import generator
 
 
 def test_the_mean_is_that_of_scikit_learn_on_the_known_labels():

@@ -4,11 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.state_store.state import FileState
-from quorate.schemas.errors import ConfigError, DataError, PluginError
-from quorate.schemas.experiment import Data
+from quorate import ConfigError, DataError, PluginError
 from quorate.workers.execution import site as site_module
 from quorate.workers.execution.site import Claim, check_site, claimed, read_site
+from tests.support.product import Data, FileState
 from tests.support.toys import paint
 
 

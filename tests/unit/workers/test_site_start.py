@@ -12,14 +12,14 @@ import pytest
 import structlog
 import yaml
 
-from quorate.schemas.errors import ConfigError, LedgerError, StoreUnavailable
+from quorate import ConfigError
+from quorate.schemas.errors import LedgerError
 from quorate.schemas.experiment import SiteData
-from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.site_records import SentRecord
 from quorate.workers import celery_worker, site_start
 from quorate.workers.governance.demands import POLICY_IS_WEAKER, Demands, KeyHolderDemand
-from quorate.workers.governance.ledger import Ledger
+from tests.support.product import Ledger, Policy, StoreUnavailable
 from tests.support.site_federation import command
 
 TOKEN = "b" * 64

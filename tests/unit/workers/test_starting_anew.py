@@ -5,11 +5,9 @@ from pathlib import Path
 import pytest
 import torch
 
-from quorate.schemas.base import canonical, digest
-from quorate.schemas.experiment import Data, Setting
-from quorate.schemas.messages import Description
-from quorate.workers.execution.site import Site
+from quorate.schemas.experiment import Setting
 from tests.support.policies import site_data
+from tests.support.product import Data, Description, Site, canonical, digest
 from tests.support.toys import TOY, paint
 from tests.support.worker_bench import CLASSES, Bench
 

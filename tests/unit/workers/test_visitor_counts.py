@@ -7,15 +7,15 @@ import pytest
 import torch
 from torch import nn
 
-from quorate.data.images import Images
 from quorate.data.splitting.owners import Owner
 from quorate.data.train_test_split import Parts
 from quorate.learning.linear.folds import FOLDS_BEGUN
-from quorate.learning.method import INNER, Examples
-from quorate.schemas.messages import ALL
+from quorate.learning.method import INNER
+from quorate.plugin import Examples, Images
 from quorate.workers.scoring.scorer import Scorer
 from quorate.workers.scoring.visitor_counts import VisitorCounts
 from tests.support import toys
+from tests.support.product import ALL
 
 
 class MisledByInnerBlocks:

@@ -11,7 +11,8 @@ from quorate.cli import join
 from quorate.cli.site_choices import SiteChoices
 from quorate.schemas.disclosure import MATRICES, TRAINING, Kind
 from quorate.workers.governance import _exposure
-from quorate.workers.governance.approvals import Approvals, experiment_hash
+from quorate.workers.governance.approvals import experiment_hash
+from tests.support.product import Approvals
 from tests.support.site_federation import command, site_in
 from tests.support.sources import ROOT
 from tests.support.toys import experiment

@@ -8,22 +8,20 @@ import structlog
 import torch
 from PIL import Image
 
-from quorate.compute.tensors import fingerprint, pack, unpack
-from quorate.data.encoding.features import Encoded, Features
+from quorate import BlobError, ConfigError, DataError, StoreError
+from quorate.data.encoding.features import Encoded
 from quorate.infra.object_store.blobs import readable
 from quorate.infra.state_store.stream import START
 from quorate.learning.codecs.fp16 import Fp16
 from quorate.learning.codecs.raw import Raw
 from quorate.learning.pipeline import RESIDUAL, open_update
-from quorate.schemas.base import Choice
-from quorate.schemas.errors import BlobError, BlobMissing, ConfigError, DataError, GrantRefused, StoreError
-from quorate.schemas.experiment import Data
-from quorate.schemas.messages import BlobRef, Description
+from quorate.plugin import Choice
+from quorate.schemas.errors import BlobMissing, GrantRefused
 from quorate.workers.execution.failures import failure_code, task_failure
 from quorate.workers.execution.resources import Resources
-from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
 from tests.support.policies import site_data
+from tests.support.product import BlobRef, Data, Description, Features, Site, fingerprint, pack, unpack
 from tests.support.toys import Office, ToyBackbone, experiment, paint
 from tests.support.worker_bench import CLASSES, Bench
 

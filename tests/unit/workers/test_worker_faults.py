@@ -14,9 +14,9 @@ import pytest
 import torch
 from structlog.testing import capture_logs
 
-from quorate.compute import device
+from quorate import ConfigError, DataError
 from quorate.models import _reproducible
-from quorate.schemas.errors import ConfigError, ConnectionTooSlow, DataError
+from quorate.schemas.errors import ConnectionTooSlow
 from quorate.schemas.messages import TaskFailure
 from quorate.workers import celery_worker
 from quorate.workers.celery_worker import Process
@@ -24,11 +24,11 @@ from quorate.workers.child_device import may_use
 from quorate.workers.execution import worker as execute
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import failure_code, public_message, task_failure
-from quorate.workers.execution.site import Site
 from quorate.workers.scoring.evaluator import Evaluator
 from tests.support.default_sites import NOISE
 from tests.support.policies import site_data
 from tests.support.private_site import Hospital, folder
+from tests.support.product import Site, device
 from tests.support.toys import Office, experiment, paint
 from tests.support.worker_bench import Bench
 

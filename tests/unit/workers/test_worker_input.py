@@ -8,13 +8,10 @@ from typing import Any
 import pytest
 import torch
 
-from quorate.compute.tensors import fingerprint, pack, unpack
-from quorate.schemas.base import Choice, digest
-from quorate.schemas.experiment import Data
-from quorate.schemas.messages import BlobRef, ClientResult, Task
-from quorate.workers.execution.site import Site
+from quorate.plugin import Choice
 from quorate.workers.execution.worker import Worker
 from tests.support.policies import site_data
+from tests.support.product import BlobRef, ClientResult, Data, Site, Task, digest, fingerprint, pack, unpack
 from tests.support.toys import paint, written
 from tests.support.worker_bench import Bench
 
