@@ -219,6 +219,13 @@ def test_a_head_stays_near_a_good_zero_shot_at_any_size(shares, images):
     assert gain(*known_classes(SHARES[shares]), images, draws=3) > -0.02
 
 
+@pytest.mark.parametrize("images", [256, 1000, 3000])
+@pytest.mark.parametrize("shares", ["eight", "rare", "long tail"])
+def test_a_head_stays_near_a_zero_shot_that_is_right_but_unsure(shares, images):
+    of, own = known_classes(SHARES[shares])
+    assert gain(replace(of, scale=25.0), own, images, draws=3) > -0.02
+
+
 def test_the_first_gradient_does_not_mend_again_what_the_centring_mends():
     of, own = known_classes()
     texts = of.texts + 0.01 * (torch.arange(8) == 0)[:, None]  # zero-shot prefers the first class

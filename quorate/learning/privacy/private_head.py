@@ -52,8 +52,8 @@ ADJUSTMENT, LABEL_ADJUSTMENT = 1.5, 0.5
 FIRST_STEPS, FULL_STEPS = 4.0, 16.0
 """In units per class and per standard deviation of the whole run's noise. Below the first, the head stays as it starts.
 Its steps then grow to their full length."""
-WITHOUT_EVIDENCE, FOR_RARE_CLASS = 0.15, 0.7
-"""The share of those steps that a head takes without evidence. A rare class has too few units to give any."""
+WITHOUT_EVIDENCE = 0.15
+"""The share of those steps that a head takes without evidence. Their noise changes few answers."""
 RARE, CLEARLY = 0.2, 2.0
 """A class is rare if it has less than this share of the commonest one's units, by so many deviations of the noise."""
 
@@ -137,6 +137,12 @@ class Solver:
     def prior(self) -> torch.Tensor:
         """The logits that the shares of the classes give, (K,)."""
         return self.shares.logit() if self.has_labels else self.shares.log()
+
+    @property
+    def erring_units(self) -> float:
+        """About how many may have a full gradient by chance. Beside a rare class, the prior explains most units."""
+        share = min(1.0, 2 * (1 - float(self.shares.max()))) if self.has_rare_class else 1.0
+        return share * float(self.units)
 
     def points(self, x: torch.Tensor) -> torch.Tensor:
         """Features (N, D) -> points of length 1, (N, W)."""
@@ -298,11 +304,19 @@ def _descended(
         return _moved(model, solver, solver.trust(noise) * move), {VELOCITY: velocity}
     texts = server.get(TEXTS, model["weight"])
     before = Evidence.of(server)
-    after = before.added(gradient, noise, float(solver.units), _gradient(solver, texts))
+    telling = _beyond_texts(gradient, texts) if solver.has_rare_class else gradient
+    after = before.added(telling, noise, solver.erring_units, _gradient(solver, texts))
     model = _turned(model, solver, texts, after.trust - before.trust)
-    least = (FOR_RARE_CLASS if solver.has_rare_class else WITHOUT_EVIDENCE) * solver.trust(noise)
+    least = WITHOUT_EVIDENCE * solver.trust(noise)
     trust = before.trust.clamp(min=least)  # the turn already mends what this gradient shows
     return _moved(model, solver, trust * move), {VELOCITY: velocity, TEXTS: texts} | after.tensors()
+
+
+def _beyond_texts(gradient: torch.Tensor, texts: torch.Tensor) -> torch.Tensor:
+    """Without the biases and the texts' directions. Balancing pulls at these even if zero-shot is the best model."""
+    known = functional.pad(texts, (0, gradient.shape[1] - 1 - texts.shape[1]))
+    on_points = gradient[:, :-1]
+    return functional.pad(on_points - on_points @ torch.linalg.pinv(known) @ known, (0, 1))
 
 
 def _turned(model: Tensors, solver: Solver, texts: torch.Tensor, share: torch.Tensor) -> Tensors:
