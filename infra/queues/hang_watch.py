@@ -39,7 +39,7 @@ def send_pulses_to(pulses_out: Connection) -> None:
 
 
 def pulse(next_in_s: float) -> None:
-    """Tell the parent, if there is one, when the next pulse is due. Infinity: the task has ended."""
+    """Tell the parent, if there is one, within how many seconds the task pulses again or ends."""
     with suppress(OSError):  # the parent has stopped reading
         if _CHILD.pulses_out:
             os.write(_CHILD.pulses_out.fileno(), _PULSE.pack(os.getpid(), next_in_s))

@@ -126,7 +126,7 @@ def beating(
         with activity.tracking(), repeating(beat, INTERVAL_S):
             yield
     finally:
-        pulse(inf)
+        pulse(LONGEST_HEARTBEAT_S)  # a child may still hang before Celery has its answer
 
 
 def report(stream: StreamWriter, task: Task | TaskReference, author: Author, body: str, *, until: float) -> None:

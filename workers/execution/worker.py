@@ -23,6 +23,7 @@ from quorate.data.splitting.owners import Owner
 from quorate.infra import activity, logs
 from quorate.infra.plugins import load
 from quorate.infra.queues.early_scores import early_manifest, send_early
+from quorate.infra.queues.hang_watch import pulse
 from quorate.infra.state_store.state import StateStore
 from quorate.infra.state_store.stream import Author, StreamWriter
 from quorate.learning import training_device
@@ -244,6 +245,7 @@ class Worker:
             until = min(2 * now - started + 1, until)
         if until > now:
             log.warning("pausing, because this connection is too slow for the task", seconds=round(until - now))
+            pulse(until - now)
             time.sleep(until - now)
 
     def _attempt(self, message: Task | TaskReference, started: float) -> tuple[Author, str]:

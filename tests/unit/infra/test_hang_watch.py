@@ -1,7 +1,6 @@
 """A worker's parent finds the tasks that hang, and no others."""
 
 import os
-from math import inf
 from multiprocessing import Pipe
 from types import SimpleNamespace
 
@@ -45,7 +44,7 @@ def test_a_pulse_counts_that_arrives_before_the_parent_knows_the_child():
 
 def test_neither_a_pause_after_a_task_nor_a_suspended_machine_is_a_hang():
     watch = HangWatch()
-    after(1, watch, {"a": CHILD, "b": CHILD + 1}, {CHILD: inf, CHILD + 1: 3.0})
+    after(1, watch, {"a": CHILD, "b": CHILD + 1}, {CHILD: 100.0, CHILD + 1: 3.0})
     watch.look({"a": CHILD, "b": CHILD + 1}, {}, 3600.0)
     assert not watch.hung and not after(100, watch, {"a": CHILD})
 
@@ -58,12 +57,12 @@ def test_a_child_is_not_held_up_by_a_parent_that_reads_no_pulses(monkeypatch):
         for _ in range(10_000):  # more than a pipe holds
             pulse(3.0)
         assert read_pulses(reader) == {os.getpid(): 3.0}
-        pulse(inf)
-        assert read_pulses(reader) == {os.getpid(): inf}
+        pulse(30.0)
+        assert read_pulses(reader) == {os.getpid(): 30.0}
 
 
 @pytest.mark.parametrize(("is_stalled", "idle_s", "pulses"), [(False, 0, 1), (True, 0, 0), (False, 61, 0)])
-def test_a_task_sends_pulses_only_while_it_advances_and_says_when_it_ends(monkeypatch, is_stalled, idle_s, pulses):
+def test_a_task_sends_pulses_only_while_it_advances_and_one_at_its_end(monkeypatch, is_stalled, idle_s, pulses):
     sent = []
     monkeypatch.setattr(heartbeat, "pulse", sent.append)
     monkeypatch.setattr(heartbeat, "INTERVAL_S", 3600.0)
@@ -71,19 +70,30 @@ def test_a_task_sends_pulses_only_while_it_advances_and_says_when_it_ends(monkey
     task = SimpleNamespace(run="r", attempt_id="a", deadline_s=60)
     with heartbeat.beating(SimpleNamespace(beat=lambda *_: None), task, stall):
         pass
-    assert sent == [heartbeat.HEARTBEAT_S] * pulses + [inf]
+    assert sent == [heartbeat.HEARTBEAT_S] * pulses + [heartbeat.LONGEST_HEARTBEAT_S]
+
+
+def test_a_child_that_freezes_between_its_report_and_the_end_of_its_task_hangs(monkeypatch):
+    sent = []
+    monkeypatch.setattr(heartbeat, "pulse", sent.append)
+    task = SimpleNamespace(run="r", attempt_id="a", deadline_s=60)
+    with heartbeat.beating(SimpleNamespace(beat=lambda *_: None), task, heartbeat.StallDetector()):
+        pass
+    watch = HangWatch()
+    after(1, watch, {"a": CHILD}, {CHILD: sent[-1]})
+    assert after(60, watch, {"a": CHILD}) == {"a"}
 
 
 def test_a_child_that_freezes_before_the_first_pulse_of_its_next_task_hangs():
     watch = HangWatch()
-    after(1, watch, {"a": CHILD}, {CHILD: inf})
+    after(1, watch, {"a": CHILD}, {CHILD: 30.0})
     assert not after(HUNG_S, watch, {"next": CHILD})
     assert after(2, watch, {"next": CHILD}) == {"next"}
 
 
 def test_a_task_that_ends_before_the_parent_knows_its_child_leaves_no_countdown_to_the_next():
     watch = HangWatch()
-    after(1, watch, {"a": None}, {CHILD: inf})
+    after(1, watch, {"a": None}, {CHILD: 30.0})
     after(1, watch, {"a": CHILD})
     after(100, watch, {})
     assert not after(HUNG_S, watch, {"next": CHILD})
