@@ -3,7 +3,6 @@
 experiment  from a YAML file to a checked plan
 engine      the loop: whom to ask, what to accept, when to close; `selectors` and `aggregators` are its plugins
 storage     commits, the journal and the lease; `outcome` computes the report from them, and `audit` checks them
-privacy     noise, budgets and the key holder
 launching   starts a run in this process; `service` owns submitted runs, and `monitoring` watches a run
 simulation  delays and absences of simulated owners
 

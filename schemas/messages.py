@@ -22,7 +22,7 @@ from quorate.schemas.base import Frozen, Label, Name, Sha256, Shown, canonical, 
 from quorate.schemas.causes import Cause, Reason, Rejection, WorkerCause
 from quorate.schemas.migrations import messages as migrations
 from quorate.schemas.policy import Level
-from quorate.schemas.privacy import Protection, SealedSeed
+from quorate.schemas.privacy import Instructions, SealedSeed
 from quorate.schemas.protocol import WIRE, Speaker
 from quorate.schemas.scores._doubt import Margins, PooledDoubt
 from quorate.schemas.scores._paired import Asked, Paired
@@ -173,7 +173,7 @@ class Task(Header):
     inputs: dict[str, Ref] = {}
     outputs: dict[str, UploadTarget] = {}
     seed: Count
-    protection: Protection | None = Field(default=None, exclude_if=operator.not_)
+    protection: Instructions | None = Field(default=None, exclude_if=operator.not_)
     stacked: bool = Field(default=False, exclude_if=operator.not_)
     portion: Portion | None = Field(default=None, exclude_if=operator.not_)
 

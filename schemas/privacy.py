@@ -23,6 +23,12 @@ UNIT_CLIP = 0.4
 MAX_PARTICIPATIONS = 100_000
 MAX_SUMMANDS = 1500
 """The most masked updates in one sum. Together with the noise they fit into 32 bits."""
+MAX_IN_FLIGHT = 1000
+"""The most owners that a run with masks asks at a time."""
+MASKS_FROM = 3
+"""The fewest owners that masks can hide. Of a sum of two, each could work out the other's update."""
+LEVELS = 2**20
+"""The masked integer for the largest value of an update. The other 11 bits leave room for the sum and its noise."""
 MAX_LENGTH = 2**28
 """The most numbers in a masked update: 1 GiB in 32 bits."""
 
@@ -132,7 +138,7 @@ class Enrolment(Frozen):
     threshold: int = Field(default=3, ge=2, le=MAX_SUMMANDS)
 
 
-class Protection(Frozen):
+class Instructions(Frozen):
     """What a training task says about its updates, beyond the experiment.
 
     clip: the current clipping norm. noise_multiplier: of the whole sum. public_key: of the key holder.

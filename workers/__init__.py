@@ -3,10 +3,10 @@
 execution   a task from its arrival to its answer; `worker` is the place to start reading
 scoring     answers an evaluation task, beginning in `evaluator`
 governance  a site's policy, approvals and ledger
-privacy     protects an update before it leaves
+privacy     a site's records for differential privacy
 site_start  shows a site's policy before its worker runs
 
-It may import `learning` and the layers below that (docs/reference/architecture.md).
+It may import `protection` and the layers below that (docs/reference/architecture.md).
 """
 
 from quorate.infra import telemetry

@@ -20,8 +20,8 @@ from quorate.data.encoding._statistics import image_features
 from quorate.data.encoding.features import Features
 from quorate.infra import logs, settings
 from quorate.infra.plugins import load
-from quorate.learning.privacy.accounting import least_noise
 from quorate.models._inner_blocks import inner_blocks
+from quorate.protection.accounting import least_noise
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Model
 from quorate.schemas.names import reading

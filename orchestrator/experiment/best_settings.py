@@ -14,6 +14,7 @@ from quorate.schemas.base import Choice
 from quorate.schemas.experiment import PUBLISHED_BACKBONES
 from quorate.schemas.method_profile import MethodProfile, profile_of
 from quorate.schemas.presets import NARROW_PARAMS, has_narrow_preset
+from quorate.schemas.privacy import MASKS_FROM
 from quorate.schemas.rounds import FLOOR, counts_for
 
 FEWER_UPDATES = {"rounds.min_updates": 2}
@@ -39,9 +40,6 @@ VERSIONS, VERSIONS_PER_VARIANT = 20, 5
 """A version updates one variant, so a run with many of them needs more. Otherwise some would never be trained."""
 
 TUNING_IMAGES = 512
-
-MASKS_FROM = 3
-"""Of a sum of two, each site could work out the other's update."""
 
 
 @dataclass(frozen=True)

@@ -18,7 +18,7 @@ from quorate.learning.footprint import (
 from quorate.orchestrator.experiment import fold_rules, starting_model
 from quorate.orchestrator.experiment.estimate import Estimate, Shapes, Tower, estimate
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.privacy.key_holder_client import invited_limit
+from quorate.protection.key_holder_client import invited_limit
 from quorate.schemas.advice import Command
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment

@@ -7,7 +7,6 @@ from quorate.learning.setting import ImageTower, TextTower
 from quorate.orchestrator.experiment.following import against_all_labels
 from quorate.orchestrator.experiment.opening_rules import against_opening
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.experiment.privacy_rules import privacy_conflicts
 from quorate.orchestrator.experiment.straggler_policy import against_latest_models
 from quorate.schemas.experiment import Experiment, Simulate
 from quorate.schemas.objective import DEFAULT_METHODS, IN_WORDS
@@ -16,7 +15,7 @@ from quorate.schemas.objective import DEFAULT_METHODS, IN_WORDS
 def conflicts(plan: Plan) -> Iterator[str]:
     """Yield a sentence for each reason why these plugins and settings would give a wrong result together."""
     yield from (f"rounds: {text}" for text in plan.experiment.rounds.conflicts())
-    yield from privacy_conflicts(plan)
+    yield from plan.protection.conflicts(plan.method, plan.selector)
     yield from _between_plugins(plan)
 
 

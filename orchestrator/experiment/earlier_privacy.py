@@ -1,8 +1,10 @@
 """What a private run costs together with the private runs that its `start_from` descends from."""
 
+from collections.abc import Iterator
 from contextlib import suppress
 
 from quorate.orchestrator.experiment import starting_model
+from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage import _lineage, whole_privacy
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import Ancestor
@@ -29,3 +31,11 @@ def total_note(experiment: Experiment) -> str:
         f"the model of start_from is private too; with this run's epsilon {privacy.epsilon:g}, the new model has "
         f"epsilon {rounded_up(total.epsilon):g} in all"
     )
+
+
+def privacy_warnings(plan: Plan) -> Iterator[str]:
+    """Yield what epsilon leaves uncovered of the earlier model, and the warnings of the run's protection."""
+    experiment = plan.experiment
+    if experiment.privacy and experiment.start_from and not total_note(experiment):
+        yield "epsilon does not cover what the model of start_from has learned, which the new model keeps"
+    yield from plan.protection.warnings(plan.method)

@@ -12,12 +12,12 @@ from quorate.learning.method import Method
 from quorate.learning.methods._local import LocalTraining
 from quorate.learning.model_design import LINEAR, designs
 from quorate.learning.opening import can_open
+from quorate.learning.privacy.routes import adds_own_noise
 from quorate.learning.unused_params import is_bundled
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.best_settings import (
     CAPTION_STEPS,
     FEWER_UPDATES,
-    MASKS_FROM,
     NARROW_ENDING,
     NARROW_GATE,
     PROPORTIONAL_GRACE,
@@ -33,11 +33,11 @@ from quorate.orchestrator.experiment.best_settings import (
 )
 from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note
 from quorate.orchestrator.experiment.presets import is_narrow
-from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, with_unset
 from quorate.schemas.method_profile import profile_of
+from quorate.schemas.privacy import MASKS_FROM, MAX_IN_FLIGHT
 from quorate.schemas.rounds import COUNTS, Rounds
 
 
@@ -157,7 +157,7 @@ def _of_run(draft: Draft, setup: Setup) -> dict[str, Any]:
         best["rounds.short_tasks"] = True
     suits_opening = setup.is_published and e.objective == "single_label"
     has_opening = _asks_for_opening(draft.method.unwrapped)
-    if has_opening and draft.method.unwrapped.adds_own_noise(e):
+    if has_opening and adds_own_noise(draft.method.unwrapped, e):
         best["model.standardise"] = e.rounds.versions > 1 or not draft.is_written("rounds.versions")
     elif has_opening and suits_opening and not e.method_profile.has_narrow_gate:  # that gate standardises itself
         best |= STANDARDISED | ({} if e.privacy else TEST_SHARE)
@@ -203,7 +203,7 @@ def _counts(draft: Draft, setup: Setup) -> dict[str, int]:
     if e.has_only_noise:
         best = counts_with_only_noise(asked)
     elif e.privacy:
-        is_one_sum = e.privacy.is_per_unit and not draft.method.adds_own_noise(e)
+        is_one_sum = e.privacy.is_per_unit and not adds_own_noise(draft.method, e)
         best = private_counts(best, shares_noise=has_masks and is_one_sum)
     if _spares_nobody(e):
         best["quorum"] = asked

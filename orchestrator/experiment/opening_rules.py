@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from quorate.infra import plugins
 from quorate.learning.method import Method
 from quorate.learning.opening import can_open
+from quorate.learning.privacy.routes import adds_own_noise
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.adjustments import first_reason
 from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note
@@ -33,7 +34,7 @@ def drop_opening(draft: Draft) -> Iterator[Change | Conflict | Note]:
 def against_opening(e: Experiment, method: Method) -> str:
     """Return why the run cannot have an opening round; empty if it can. Raises PluginError."""
     exact = "{} would change the moments of the features, which must be exact".format
-    must_be_exact = not method.unwrapped.adds_own_noise(e)
+    must_be_exact = not adds_own_noise(method.unwrapped, e)
     is_lossy = not plugins.load(FAMILIES["codec"], e.codec).lossless
     reasons = {
         f"method {e.method.name} cannot take standardised features here": not can_open(method.unwrapped),

@@ -11,12 +11,15 @@ from quorate.learning.methods._penalised import PenalisedTraining
 from quorate.learning.opening import load_method
 from quorate.learning.orchestrator_plugins import Aggregator, Latency, Presence, Selector
 from quorate.learning.pipeline import Codec, Transform
+from quorate.learning.privacy.routes import adds_own_noise
 from quorate.learning.recipe_warnings import noisy_step_warnings
 from quorate.learning.unused_params import is_bundled, own_warnings, under, unused
 from quorate.models._base import Backbone
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.straggler_policy import Reason, StragglerPolicy
-from quorate.orchestrator.privacy.budget import Budget
+from quorate.protection.base import Protection
+from quorate.protection.choice import protection_of
+from quorate.protection.mechanism import Mechanism
 from quorate.schemas.base import Choice
 from quorate.schemas.causes import Stop
 from quorate.schemas.experiment import Data, Experiment, Setting, Simulate, with_values
@@ -71,16 +74,13 @@ class Plan:
     @property
     def least(self) -> int:
         """The fewest clients whose updates make a version, even if fewer could be asked."""
-        has_private_variants = self.experiment.has_only_noise and self.method.traits.groups  # one may have one owner
-        if self.experiment.is_protected and not has_private_variants:
-            return max(self.experiment.rounds.floor, self.aggregator.least)
-        return self.aggregator.least
+        return max(self.protection.fewest_in_version(self.method), self.aggregator.least)
 
     @property
     def uses_weights(self) -> bool:
         """Whether owners count by their weights, and not all alike."""
         experiment = self.experiment
-        has_noisy_weights = experiment.has_only_noise and self.method.adds_own_noise(experiment)
+        has_noisy_weights = experiment.has_only_noise and adds_own_noise(self.method, experiment)
         has_weights = experiment.has_running_sum or has_noisy_weights or not experiment.is_protected
         return self.aggregator.uses_weights and has_weights
 
@@ -125,11 +125,11 @@ class Plan:
         model = self.experiment.model
         found = list(under("method.params", own_warnings(self.method, "param_warnings", self.experiment)))
         found += under("method.params", [*self._weight_warnings(), *self._subclass_warnings()])
-        if self.method.adds_own_noise(self.experiment) and is_bundled(self.method.unwrapped):
+        if adds_own_noise(self.method, self.experiment) and is_bundled(self.method.unwrapped):
             found += under("method.params", noisy_step_warnings(self.method.params))
         if self.versions == 1 and (model.standardise or self.experiment.method_profile.sums_validation_images):
             found += ["the opening round takes the only version, so the model learns nothing (raise rounds.versions)"]
-        if self.experiment.rounds.restart and not self.experiment.may_restart:
+        if self.experiment.rounds.restart and not self.protection.limits.may_restart:
             found += [f"rounds.restart has no effect with masks, because {Stop.NO_SECOND_SUM.words()} (leave it out)"]
         if self.versions:
             found += under("selector.params", own_warnings(self.selector, "param_warnings", self.experiment))
@@ -163,9 +163,14 @@ class Plan:
         return replace(policy, opening=Reason.JOINT_START) if self.members else policy
 
     @cached_property
-    def privacy_budget(self) -> Budget | None:
-        """None without differential privacy. Raises ConfigError."""
-        return Budget.of(self.experiment.privacy) if self.experiment.privacy else None
+    def protection(self) -> Protection:
+        """What hides the owners' updates."""
+        return protection_of(self.experiment)
+
+    @cached_property
+    def mechanism(self) -> Mechanism:
+        """The protection's halves, for the rounds as owners know them."""
+        return protection_of(self.sealed_experiment).mechanism(self.method)
 
 
 def load_plan(experiment: Experiment) -> Plan:

@@ -7,7 +7,7 @@ from math import sqrt
 from quorate.data.splitting.owners import Owners
 from quorate.data.splitting.private_units import private_units
 from quorate.infra.terminal.formatting import listed
-from quorate.orchestrator.privacy.budget import Budget
+from quorate.protection.budget import Budget
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.policy import RUN_EPSILON
 from quorate.schemas.privacy import Privacy

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.orchestrator.experiment.draft import is_within, leaves
 from quorate.orchestrator.experiment.loader import normalised
-from quorate.orchestrator.privacy.budget import another_run
 from quorate.orchestrator.storage import more_versions
+from quorate.protection.budget import another_run
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment

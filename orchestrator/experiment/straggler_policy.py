@@ -97,7 +97,9 @@ class StragglerPolicy:
 
 def _opening(experiment: Experiment, method: Method) -> Reason | None:
     """Some later sums span their members' features, so one without an owner would isolate that owner's constants."""
-    if method.adds_own_noise(experiment):
+    from quorate.learning.privacy.routes import adds_own_noise  # noqa: PLC0415
+
+    if adds_own_noise(method, experiment):
         return None
     if experiment.is_protected and (method.traits.once or experiment.model.standardise):
         return Reason.JOINT_START

@@ -9,6 +9,7 @@ from random import Random
 from typing import NamedTuple
 
 from quorate.infra import plugins
+from quorate.learning.privacy.routes import adds_own_noise
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.adjustments import Adjustment, first_reason
 from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Draft, leaves
@@ -104,7 +105,7 @@ def _for_method(draft: Draft) -> Iterator[_Unused]:
             yield _Unused(f"rounds.{key}", f"method {name} trains nothing")
     if method.traits.cached and not method.traits.mixed:
         yield _Unused("augment", f"method {name} trains on features, which are encoded only once")
-    if draft.experiment.privacy and not method.adds_own_noise(draft.experiment):
+    if draft.experiment.privacy and not adds_own_noise(method, draft.experiment):
         yield _Unused("secure_aggregation.max_value", "privacy bounds the updates itself")
     if not method.traits.needs_public:
         yield _Unused("public.name", f"method {name} uses no public images here")

@@ -31,11 +31,11 @@ from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.monitoring.mlflow import MlflowWriter
 from quorate.orchestrator.monitoring.site_notices import SiteNotices
 from quorate.orchestrator.monitoring.tensorboard import ScalarWriter
-from quorate.orchestrator.privacy import key_holder_client
-from quorate.orchestrator.privacy.budget import another_run
 from quorate.orchestrator.storage import outages, run_folder
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.keys import valid_run_name
+from quorate.protection import key_holder_client
+from quorate.protection.budget import another_run
 from quorate.schemas.advice import Command, Flag, advise, joined
 from quorate.schemas.errors import (
     BlobCorrupt,

@@ -9,9 +9,9 @@ from contextlib import suppress
 from math import inf
 from pathlib import Path
 
-from quorate.learning.privacy.accounting import cost_of, epsilon_of
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.protection.accounting import cost_of, epsilon_of
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import Ancestor, ClosedEvent, ContinuedEvent, StartedEvent, first, of_type
 from quorate.schemas.privacy import Guarantee, Privacy, PrivacySpent

@@ -41,10 +41,9 @@ from quorate.models import _local_copies
 from quorate.models._base import Backbone
 from quorate.orchestrator.experiment import _earlier_classes, capacity, preflight, starting_model, vote_rules
 from quorate.orchestrator.experiment.adjustments import Resolved
-from quorate.orchestrator.experiment.earlier_privacy import total_note
+from quorate.orchestrator.experiment.earlier_privacy import privacy_warnings, total_note
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_price import expected_price, private_data_warnings
-from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.experiment.renamed_classes import Holding, Renames
 from quorate.orchestrator.experiment.start_differences import Differences, start_warnings
 from quorate.orchestrator.experiment.straggler_policy import about_slow_sites

@@ -43,7 +43,8 @@ def _against(experiment: Experiment, site: str, terms: Mapping[str, SiteTerms]) 
 def _takes_noise(experiment: Experiment) -> bool:
     """Whether the method could run with `privacy`. Loads torch."""
     from quorate.learning.opening import load_method  # noqa: PLC0415
+    from quorate.learning.privacy.routes import clips_each_unit, takes_noisy_steps  # noqa: PLC0415
 
     method = load_method(experiment).unwrapped
-    clips = method.per_unit or method.traits.clips or method.traits.noisy_steps
+    clips = method.per_unit or clips_each_unit(method) or takes_noisy_steps(method)
     return experiment.objective != "captions" and bool(clips)

@@ -73,7 +73,7 @@ def _notes(plan: "Plan", findings: Findings) -> list[str]:
 
 def _warnings(plan: "Plan", findings: Findings) -> list[str]:
     from quorate.orchestrator.experiment import preflight  # noqa: PLC0415
-    from quorate.orchestrator.experiment.privacy_rules import privacy_warnings  # noqa: PLC0415
+    from quorate.orchestrator.experiment.earlier_privacy import privacy_warnings  # noqa: PLC0415
     from quorate.orchestrator.experiment.vote_rules import submission_warnings  # noqa: PLC0415
 
     return [

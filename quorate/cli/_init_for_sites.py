@@ -19,13 +19,13 @@ from quorate.infra.settings import Settings
 from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced, announced_objective, announced_terms
 from quorate.infra.terminal.formatting import counted, echo, listed, plain, print_lines, stdout
-from quorate.orchestrator.experiment.best_settings import MASKS_FROM
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.preflight import POOL_NEEDED
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import ConfigError, Conflicts
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.protection import by_level, why_all_wait
+from quorate.schemas.privacy import MASKS_FROM
 from quorate.schemas.site_terms import SiteTerms, lacking_enrolment
 
 

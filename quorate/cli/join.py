@@ -259,8 +259,8 @@ def _disk_fault() -> DiskFault | None:
 
 def _hold_keys(credentials: Invitation) -> None:
     from quorate.cli.key_holder import DEFAULT_FOLDER  # noqa: PLC0415
-    from quorate.orchestrator.privacy.key_holder import KeyHolder  # noqa: PLC0415
-    from quorate.orchestrator.privacy.key_holder_events import KeyHolderEvents  # noqa: PLC0415
+    from quorate.protection.key_holder import KeyHolder  # noqa: PLC0415
+    from quorate.protection.key_holder_events import KeyHolderEvents  # noqa: PLC0415
     from quorate.workers.execution.heartbeat import repeating  # noqa: PLC0415
 
     environment, holder, name = settings.read(), KeyHolder(DEFAULT_FOLDER), credentials.site

@@ -13,9 +13,9 @@ import yaml
 from quorate.cli.options import SiteName
 from quorate.infra import logs, settings
 from quorate.infra.disk.file_status import is_file
-from quorate.orchestrator.privacy.key_holder import FILE, KeyHolder
-from quorate.orchestrator.privacy.key_holder_events import KeyHolderEvents
-from quorate.orchestrator.privacy.key_holder_server import Answerer, KeyHolderServer, answer
+from quorate.protection.key_holder import FILE, KeyHolder
+from quorate.protection.key_holder_events import KeyHolderEvents
+from quorate.protection.key_holder_server import Answerer, KeyHolderServer, answer
 from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.privacy import Enrolment

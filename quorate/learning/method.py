@@ -91,9 +91,10 @@ class Traits:
     clips: an update is a sum to which no image adds more than an L2 norm of 1, nor any of `Client.groups`, whatever the
     incoming model is. `merge` gets the plain sum of the updates in float64. Privacy per image or group relies on it.
     noisy_steps: if an owner has `Client.noise`, its images reach its update, weight and metrics only through that, and
-    never through private state. The update is then private by itself. A subclass has this only if it states `traits`.
+    never through private state. The update is then private by itself.
     noisy_state: the images reach its private state only through `Client.noise` too. Otherwise sites send no noisy
     scores of its personal models, because one training image could change all their answers.
+    Noise relies on the last three only in bundled methods. A `LocalMethod` without its own `train` needs none of them.
     inner_blocks: it uses the statistics of `model.inner_blocks`. A feature is then the embedding followed by the
     vectors of `Setting.statistics`, each scaled to length 1. See INNER for the names of its tensors.
     cross_validates: with `use_all_labels` it gets `Client.folds`, and has the models of `Method.without`.
@@ -316,7 +317,7 @@ class Method(Plugin, ABC):
     traits: see Traits. Params: the parameters, which an experiment sets under `method.params`.
     profile: a `MethodProfile`, if it has best values or other facts that commands read without loading it.
     needs_consent: the URLs and the code from outside of Quorate that its parameters name; a site must list them.
-    against_noise: why it lacks the trait `noisy_steps`, as words that follow its name.
+    against_noise: why it cannot take noisy steps, as words that follow its name.
     other_backbone: of a method from `variant()` that does not work on the run's backbone.
     per_unit: the name of the method that takes its place in a run with privacy per image or group.
     """
@@ -337,6 +338,8 @@ class Method(Plugin, ABC):
     """Whether its model can have an outline of the training images (see `learning.inference._familiar`)."""
     _takes_chunks: ClassVar[bool] = False
     """Whether it trains on the `HalfFeatures` of a large owner, and on one owner at a time. Both save memory."""
+    _has_known_steps: ClassVar[bool] = False
+    """Whether the server can build its model from the class texts alone, and so limit the length of noisy steps."""
     _training_only: ClassVar[tuple[str, ...]] = ()
     """As in its profile."""
 
@@ -344,13 +347,11 @@ class Method(Plugin, ABC):
         """No parameters."""
 
     def __init_subclass__(cls, **options: object) -> None:
-        """Take over the facts of a profile that a loaded method is asked for too. Drop unsafe traits."""
+        """Take over the facts of a profile that a loaded method is asked for too. Drop an unsafe trait."""
         super().__init_subclass__(**options)
-        if "traits" not in vars(cls) and isinstance(cls.traits, Traits):
-            if cls.traits.noisy_steps:
-                cls.traits = replace(cls.traits, noisy_steps=False)  # its own code might read the images
-            if cls.traits.stand_ins and vars(cls).keys() & {"form", "fold", "merge"}:
-                cls.traits = replace(cls.traits, stand_ins=False)  # or count an update twice
+        inherits_stand_ins = "traits" not in vars(cls) and isinstance(cls.traits, Traits) and cls.traits.stand_ins
+        if inherits_stand_ins and vars(cls).keys() & {"form", "fold", "merge"}:
+            cls.traits = replace(cls.traits, stand_ins=False)  # its own code might count an update twice
         if isinstance(profile := vars(cls).get("profile"), MethodProfile):
             cls.per_unit = profile.private_form or cls.per_unit
             cls._training_only = profile.training_only
@@ -402,10 +403,6 @@ class Method(Plugin, ABC):
         """Drop the trait `noisy_steps`, because of a parameter. reason: see `against_noise`."""
         self.traits = replace(self.traits, noisy_steps=False)
         self.against_noise = reason
-
-    def adds_own_noise(self, experiment: Experiment) -> bool:
-        """Whether its owners get `Client.noise` in this experiment, so that each update is private by itself."""
-        return bool(experiment.unit_privacy and self.traits.noisy_steps and not self.traits.clips)
 
     def adam_steps(self, experiment: Experiment, images: int) -> int:
         """How many steps of a fresh Adam make the update of an owner with so many images; 0 if none, or unknown."""

@@ -20,13 +20,13 @@ from quorate.learning.method import LIMITS, Client, Method, State, Sum, Update
 from quorate.learning.opening_round import CENTRING, Opening, of_method, setting_of, standardised_clients
 from quorate.learning.orchestrator_plugins import Aggregator, Fold
 from quorate.learning.privacy.centring import Centre
-from quorate.learning.privacy.fixed_point import LEVELS
 from quorate.learning.privacy.step_lengths import longest_step
 from quorate.learning.setting import Setting
 from quorate.learning.standardised import OF_EMBEDDING, Standardiser, even_moments
 from quorate.learning.unused_params import is_bundled
 from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.privacy import LEVELS
 
 CENTRE, TEXTS, DONE, SUMS = (CENTRING + name for name in ("centre.", "texts", "done", "sums"))
 """While the opening lasts, a model has the estimate, the contrasts of the class texts, and the number of rounds that
@@ -142,8 +142,8 @@ def _contrasts(setting: Setting) -> torch.Tensor:
 
 def _has_known_steps(method: Method, experiment: Experiment) -> bool:
     """Whether the server can build the owners' model from the class texts, and gets its changes as they are."""
-    is_plain_gate = is_bundled(method) and method.sends_plain_updates and experiment.method_profile.adapter == "gate"
-    return is_plain_gate and experiment.codec.name == "raw" and not experiment.transforms
+    is_known = is_bundled(method) and method._has_known_steps and method.sends_plain_updates
+    return is_known and experiment.codec.name == "raw" and not experiment.transforms
 
 
 def _longest_step(fit: Fit, standardiser: Standardiser, experiment: Experiment) -> float | None:

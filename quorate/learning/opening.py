@@ -6,6 +6,7 @@ from quorate.infra.plugins import load
 from quorate.learning.method import Method
 from quorate.learning.noisy_opening import NoisyOpening
 from quorate.learning.opening_round import Opening
+from quorate.learning.privacy.routes import adds_own_noise
 from quorate.learning.unused_params import is_bundled
 from quorate.schemas.errors import PluginError
 from quorate.schemas.experiment import Experiment
@@ -16,7 +17,7 @@ def load_method(experiment: Experiment, allowed: Collection[str] | None = None) 
     """Return the method of an experiment, with its opening round if it has one. Raises PluginError."""
     method: Method = load("quorate.learning.methods", experiment.method, allowed=allowed)
     _check_profile(method, experiment.method.name)
-    if experiment.model.standardise and can_open(method) and method.adds_own_noise(experiment):
+    if experiment.model.standardise and can_open(method) and adds_own_noise(method, experiment):
         return NoisyOpening(method, experiment)
     return with_opening(method) if experiment.model.standardise else method
 

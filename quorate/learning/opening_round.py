@@ -51,7 +51,6 @@ class Opening(Method):
     """How many versions the opening takes."""
     traits = Method.traits
     variant = Method.variant  # the method's own would lack the standardiser
-    adds_own_noise = Method.adds_own_noise  # by its own traits
     _has_outline = _gets_chunks = False  # both need the backbone's own features
 
     def __init__(self, method: Method) -> None:

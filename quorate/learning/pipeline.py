@@ -7,7 +7,7 @@ Received bytes may come from anyone, so everything is checked and only CodecErro
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, Protocol
 
 import torch
@@ -84,19 +84,29 @@ class Label:
     encodes: Annotated[int, PlainSerializer(_fixed_width)]
 
 
-def encode_update(
-    client: Client, update: Update, *, private: Tensors, codec: Codec, transforms: Sequence[Transform] = ()
-) -> EncodedUpdate:
-    """Apply the transforms, add the previous residual, encode, and keep the new residual.
+def remembered_by(position: int) -> str:
+    """How the names of those tensors of a private state begin that the transform at this position keeps."""
+    return f"{REMEMBERED}{position}."
+
+
+def transformed(client: Client, update: Update, private: Tensors, transforms: Sequence[Transform]) -> Update:
+    """The update after the transforms, with what they keep. private: the client's whole private state."""
+    for i, transform in enumerate(transforms):
+        prefix = remembered_by(i)
+        tensors, kept = transform.on_client(
+            dict(update.tensors), below(prefix, private), client.generator(f"transform-{i}")
+        )
+        update = replace(update, tensors=tensors, private=update.private | prefixed(prefix, kept))
+    return update
+
+
+def encode_update(client: Client, update: Update, *, private: Tensors, codec: Codec) -> EncodedUpdate:
+    """Add the previous residual, encode, and keep the new residual.
 
     private: the client's whole private state. residual = sent - decode(encode(sent)), for lossy codecs. Raises
     CodecError.
     """
-    tensors, next_private = dict(update.tensors), dict(update.private)
-    for i, transform in enumerate(transforms):
-        prefix = f"{REMEMBERED}{i}."
-        tensors, kept = transform.on_client(tensors, below(prefix, private), client.generator(f"transform-{i}"))
-        next_private |= prefixed(prefix, kept)
+    tensors, next_private = update.tensors, update.private
     if codec.lossless:
         return EncodedUpdate(codec.encode(tensors, client.generator("codec")), next_private)
     sent = {k: t + private[RESIDUAL + k] if RESIDUAL + k in private else t for k, t in tensors.items()}

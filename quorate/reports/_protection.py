@@ -6,8 +6,8 @@ from math import sqrt
 from quorate.data.multimaps import lists_by_key
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.outcome._sentences import Detail
-from quorate.orchestrator.privacy.budget import group_epsilon
 from quorate.orchestrator.storage.whole_privacy import composed
+from quorate.protection.budget import group_epsilon
 from quorate.reports.document import Markdown, Section, sentence
 from quorate.reports.exported import Exported
 from quorate.schemas.disclosure import kinds

@@ -11,7 +11,7 @@ from quorate.infra.plugins import plugin_class
 from quorate.learning.noisy_opening import NoisyOpening
 from quorate.learning.opening import can_open
 from quorate.plugin import Choice, Client, Examples, Method, Setting, State, Tensors, Update
-from quorate.workers.privacy.noisy_training import with_noise
+from quorate.protection.steps.noisy_training import with_noise
 from tests.support.noisy_steps import Release, labelled, releases
 from tests.support.product import ALL, fingerprint, load, names
 from tests.support.toys import client, setting, written

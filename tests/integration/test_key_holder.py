@@ -9,11 +9,10 @@ from click.testing import CliRunner
 
 from quorate import ConfigError
 from quorate.infra.sites import calls
-from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder, connect
-from quorate.orchestrator.privacy.masked_sum import sealed_seed
-from quorate.schemas.privacy import MaskRequest, Protection, Terms
+from quorate.protection.key_holder_client import RemoteKeyHolder, connect
+from quorate.protection.steps.masked_sum import MASKED, sealed_seed
+from quorate.schemas.privacy import Instructions, MaskRequest, Terms
 from quorate.workers.execution.site import read_site
-from quorate.workers.privacy.protected_update import MASKED
 from tests.support.product import KeyHolder, Site, StoreUnavailable, quorate, unpack
 from tests.support.toys import paint
 from tests.support.worker_bench import Bench
@@ -44,7 +43,7 @@ def training(served, tmp_path, site="north", public_key=None, **changes):
     pool = Bench(tmp_path, "pool")  # the site would refuse to make version 0 of most of these runs
     model = bench.office.put("model", pool.office.blobs.get(pool.model()))
     task = bench.office.task("train", "t", [site], model=model, own=True)
-    return bench, task.model_copy(update={"protection": Protection(public_key=public_key or served[0].public_key())})
+    return bench, task.model_copy(update={"protection": Instructions(public_key=public_key or served[0].public_key())})
 
 
 def test_the_key_holder_accepts_the_update_of_an_enrolled_site(served, tmp_path):

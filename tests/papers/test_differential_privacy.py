@@ -8,12 +8,12 @@ from scipy import stats
 
 from quorate import ConfigError
 from quorate.compute.tensors import norm
-from quorate.learning.privacy import clipping, fixed_point, noise
-from quorate.orchestrator.privacy.budget import Budget, epsilon
-from quorate.orchestrator.privacy.masked_sum import unmasked_sum
-from quorate.orchestrator.privacy.mechanism import CLIP
-from quorate.schemas.privacy import AdaptiveClip, Privacy, Terms
-from quorate.workers.privacy.protected_update import max_value
+from quorate.learning.privacy import noise
+from quorate.protection.budget import Budget, epsilon
+from quorate.protection.kinds.noise_per_owner import CLIP
+from quorate.protection.steps import clipping
+from quorate.protection.steps.masked_sum import unmasked_sum
+from quorate.schemas.privacy import LEVELS, AdaptiveClip, Privacy, Terms
 from tests.support.protected_round import QUIET, Round, random_update
 
 RARE = 1e-9
@@ -60,15 +60,15 @@ def test_a_contribution_has_norm_1_at_most_and_stands_for_the_clipped_update(len
 def test_rounding_under_a_mask_never_lengthens_a_contribution(tmp_path, monkeypatch):
     monkeypatch.setattr(noise, "gaussian", lambda length, _: torch.zeros(length))
     round_ = Round(tmp_path, privacy=QUIET | {"clip": 1}, masked=True)
-    step = max_value(round_.mechanism.experiment, QUIET["noise_multiplier"]) / fixed_point.LEVELS
+    step = round_.mechanism.max_value(QUIET["noise_multiplier"]) / LEVELS
     sent = [round_.send(client, {"w": torch.tensor([1.6, -1.6]) * step}) for client in "abc"]
-    assert list(unmasked_sum(sent, Terms(run="r", length=2, threshold=3), round_.mechanism.key_holder)) == [3, -3]
+    assert list(unmasked_sum(sent, Terms(run="r", length=2, threshold=3), round_.key_holder.holder)) == [3, -3]
 
 
 def test_the_server_clips_the_update_of_a_client_that_did_not(tmp_path):
     round_ = Round(tmp_path, privacy=QUIET | {"clip": 2}, quorum=4)
     sent = [("a", "t", {"w": torch.tensor([3e6, 4e6])}), ("b", "t", {"w": torch.tensor([0.5, 0.0])})]
-    step, _ = round_.mechanism.step(sent, 2, {"w": torch.zeros(2)}, {})
+    step, _ = round_.open(sent, {"w": torch.zeros(2)})
     bound = 1 + 0.01 * (sqrt(2) + 10)  # a clipped update and its noise
     # times clip 2 / quorum 4, although only two have arrived; the server adds no noise
     assert step["w"].tolist() == pytest.approx([(0.6 * bound + 0.5) / 2, 0.8 * bound / 2])

@@ -17,9 +17,9 @@ from quorate.data.train_test_split import with_independent_parts
 from quorate.learning.method import NOISE
 from quorate.learning.methods.clipped_logistic import ClippedLogistic
 from quorate.learning.privacy.units import clipped_sum
-from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
-from quorate.orchestrator.privacy.budget import Budget
+from quorate.orchestrator.experiment.earlier_privacy import privacy_warnings
 from quorate.plugin import Examples, Images
+from quorate.protection.budget import Budget
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.privacy import Privacy, SecureAggregation
 from tests.support.product import ALL, accuracy, generator, plan, read, read_images, settings
@@ -70,7 +70,7 @@ def test_a_unit_moves_an_update_by_at_most_1_whatever_the_model(done: int, centr
 
 @pytest.mark.parametrize("epsilon", [1, 3, 8])
 def test_all_versions_spend_the_budget_by_the_accountant(epsilon: float) -> None:
-    budget = plan(read(FILE | {"privacy": PRIVACY | {"epsilon": epsilon}}, None, {})).privacy_budget
+    budget = plan(read(FILE | {"privacy": PRIVACY | {"epsilon": epsilon}}, None, {})).protection.budget
     assert budget is not None and budget.participations == 20
     accountant = PLDAccountant(value_discretization_interval=1e-3)
     accountant.compose(dp_accounting.GaussianDpEvent(budget.noise_multiplier), 20)
@@ -93,15 +93,15 @@ def test_updates_without_noise_cannot_fill_a_sum(tmp_path: Path) -> None:
     noised, plain = Round(tmp_path, privacy=PRIVACY, masked=True), Round(tmp_path, masked=True)
     zeros = {"w": torch.zeros(5)}
     sent = [noised.send("a", zeros), plain.send("b", zeros), plain.send("c", zeros)]
-    for mechanism in (noised.mechanism, plain.mechanism):
+    for round_ in (noised, plain):
         with pytest.raises(MaskRefused, match="was not sealed for"):
-            mechanism.step(sent, 3, zeros, {})
+            round_.open(sent, zeros)
 
 
 def test_an_impossibly_large_sum_is_rejected(tmp_path: Path) -> None:
-    mechanism = Round(tmp_path, privacy=PRIVACY).mechanism
-    assert mechanism.rejection("a", "t", {"w": torch.tensor([1e30])}).reason == "implausible"
-    assert mechanism.rejection("a", "t", {"w": torch.tensor([1e6])}) is None
+    round_ = Round(tmp_path, privacy=PRIVACY)
+    assert round_.rejection("a", "t", {"w": torch.tensor([1e30])}).reason == "implausible"
+    assert round_.rejection("a", "t", {"w": torch.tensor([1e6])}) is None
 
 
 def test_it_learns_alike_images_whose_class_names_mislead() -> None:

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate import AggregationError, ConfigError
-from quorate.learning.pipeline import encode_update, of_method
+from quorate.learning.pipeline import encode_update, of_method, transformed
 from quorate.plugin import Choice, Codec, Tensors, Update
 from tests.support.product import load, plan
 from tests.support.small_runs import SYNC, small
@@ -151,7 +151,8 @@ def sent(momentum: Any, updates: list[torch.Tensor], codec: str = "raw") -> list
     one, private, found = client(setting(), "a", {}), Tensors(), []
     coder: Codec = load("quorate.learning.codecs", Choice(name=codec))
     for x in updates:
-        encoded = encode_update(one, Update({"w": x}, 1.0), private=private, codec=coder, transforms=[momentum])
+        update = transformed(one, Update({"w": x}, 1.0), private, [momentum])
+        encoded = encode_update(one, update, private=private, codec=coder)
         private = encoded.private
         assert of_method(private) == {}, "no method sees it"
         found.append(coder.decode(encoded.packed)["w"])

@@ -9,14 +9,13 @@ import torch
 import urllib3
 
 from quorate import CodecError, SettingsError, StoreError
-from quorate.learning.privacy import fixed_point, masks
-from quorate.orchestrator.privacy.key_holder import FILE
-from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder, connect
-from quorate.orchestrator.privacy.key_holder_server import KeyHolderServer
-from quorate.orchestrator.privacy.masked_sum import sealed_seed, unmasked_sum
+from quorate.protection.key_holder import FILE
+from quorate.protection.key_holder_client import RemoteKeyHolder, connect
+from quorate.protection.key_holder_server import KeyHolderServer
+from quorate.protection.steps import fixed_point, masks
+from quorate.protection.steps.masked_sum import MASKED, SEALED, sealed_seed, unmasked_sum
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.privacy import MAX_SUMMANDS, Enrolment, MaskRequest, Terms
-from quorate.workers.privacy.protected_update import MASKED, SEALED
 from tests.support.product import KeyHolder, StoreUnavailable
 from tests.support.protected_round import QUIET, Round, random_update
 
@@ -120,9 +119,9 @@ def test_with_enrolled_clients_nobody_can_fill_a_sum_with_invented_ones(server, 
 
 
 def test_a_damaged_seed_is_rejected_before_it_can_spoil_a_sum(round_, sent):
-    assert round_.mechanism.rejection(*sent[0]) is None
+    assert round_.rejection(*sent[0]) is None
     sent[0][2][SEALED][20] += 1
-    assert round_.mechanism.rejection(*sent[0]).reason == "key holder"
+    assert round_.rejection(*sent[0]).reason == "key holder"
 
 
 @pytest.mark.parametrize("privacy", [None, QUIET])
@@ -131,7 +130,7 @@ def test_a_sum_with_a_wrong_mask_is_noticed(server, privacy):
     sent = [round_.send(client, UPDATES[0]) for client in "abc"]
     sent[0][2][MASKED].zero_()
     with pytest.raises(MaskRefused, match="not valid"):
-        round_.mechanism.step(sent, 3, UPDATES[0], {})
+        round_.open(sent, UPDATES[0])
 
 
 def test_wrong_huge_and_truncated_requests_are_refused(server, sent):

@@ -24,7 +24,7 @@ STORED = (
     "schemas",
     # Answers to another machine
     "infra.queues.celery_bus",
-    "orchestrator.privacy.key_holder",
+    "protection.key_holder",
     "workers.execution.failures",
     "workers.governance.gate",
     "workers.governance.masks",
@@ -39,7 +39,7 @@ ONLY_COMMANDS = (
     "infra.local",
     "infra.queues",
     "infra.sites",
-    "orchestrator.privacy.key_holder_server",
+    "protection.key_holder_server",
     "use.predicting",
     "use.review",
     "use.serving",

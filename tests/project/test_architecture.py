@@ -26,8 +26,8 @@ from tests.support.state_writes import state_writes
 
 ROOT = Path(__file__).parents[2]
 ORDER = (
-    "schemas", "infra", "compute", "pixels", "models", "data", "learning", "workers", "orchestrator",
-    "reports", "status", "discovery", "use", "api", "cli",
+    "schemas", "infra", "compute", "pixels", "models", "data", "learning", "protection", "workers",
+    "orchestrator", "reports", "status", "discovery", "use", "api", "cli",
 )  # fmt: skip
 """The layers. A package may import itself and what stands left of it."""
 
@@ -41,8 +41,6 @@ FROM_WORKERS = {
     "experiment.preflight": {"execution.run_data"},
     "launching._corrected_labels": {"execution.run_data"},
     "launching.launcher": {"execution.freed_memory", "execution.worker"},
-    "privacy.masked_sum": {"privacy.protected_update"},
-    "privacy.mechanism": {"privacy.protected_update"},
     "storage._deletion": {"governance._run_files", "governance.kept_results"},
     "storage.kept_versions": {"governance.kept_results"},
     "storage.model_lookup": {"governance.kept_results", "governance.site_file"},
@@ -57,16 +55,15 @@ STEPS = ("twins", "reading", "options", "propose", "check", "decision", "show")
 FOLDERS: dict[str, tuple[str, ...]] = {
     "aggregators": (),
     "selectors": (),
-    "privacy": (),
     "storage": (),
     "monitoring": (),
-    "experiment": ("privacy", "storage"),
+    "experiment": ("storage",),
     "simulation": ("experiment",),
-    "engine": ("experiment", "privacy", "simulation", "storage"),
+    "engine": ("experiment", "simulation", "storage"),
     "outcome": ("storage",),
     "audit": ("storage",),
     "run": ("experiment", "engine", "monitoring", "outcome", "storage"),
-    "launching": ("experiment", "monitoring", "privacy", "run", "storage"),
+    "launching": ("experiment", "monitoring", "run", "storage"),
     "service": ("experiment", "launching", "monitoring", "run", "storage"),
 }
 """What each part of the orchestrator may import of the others."""
@@ -87,10 +84,10 @@ LONGEST_FUNCTION = 40  # statements, so that writing one on each line costs noth
 
 CORE = "orchestrator.engine.core"
 PURE = (
-    CORE, "schemas", "infra.timer_queue", "infra.terminal.formatting",
+    CORE, "schemas", "infra.timer_queue", "infra.terminal.formatting", "protection.base", "protection.choice",
     "orchestrator.experiment.label_rules", "orchestrator.experiment.straggler_policy",
-    "__future__", "abc", "bisect", "collections", "dataclasses", "enum", "itertools", "math", "random", "statistics",
-    "typing",
+    "__future__", "abc", "bisect", "collections", "dataclasses", "enum", "functools", "itertools", "math", "random",
+    "statistics", "typing",
 )  # fmt: skip
 """All that the engine's core may import. It has no store, clock, journal or torch."""
 

@@ -9,7 +9,7 @@ from quorate.orchestrator.run import stored_experiment
 from quorate.schemas.errors import ApprovalPending, Refused
 from quorate.schemas.experiment import with_values
 from quorate.schemas.migrations.experiments import stored
-from quorate.schemas.privacy import Protection
+from quorate.schemas.privacy import Instructions
 from quorate.schemas.scores.visitors import MixCounts
 from quorate.workers.governance.approvals import as_agreed, experiment_hash
 from quorate.workers.governance.gate import Gate
@@ -76,7 +76,7 @@ def north():
 def ask(run, experiment):
     """Ask north to begin a new run. Raises what its gate raises."""
     enrolment = north().key_holder
-    protection = Protection(public_key=enrolment.public_key) if enrolment else None
+    protection = Instructions(public_key=enrolment.public_key) if enrolment else None
     task = DESCRIBE_TASK.model_copy(update={"run": "new", "protection": protection})
     gate = Gate(north(), run.sites.runtime().stream)
     gate.begin(task)

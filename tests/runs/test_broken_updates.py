@@ -4,7 +4,7 @@ import contextlib
 
 import pytest
 
-from quorate.workers.privacy.protected_update import Protect
+from quorate.protection.kinds.noise import NoisySums
 from tests.support.crashes import NEVER, places
 from tests.support.embedded import Fuse, Killed
 from tests.support.hospitals import BACKBONE, SITES, Federation
@@ -14,9 +14,9 @@ from tests.support.toys import paint
 
 @pytest.mark.parametrize("has_masks", [False, True])
 def test_a_broken_update_stays_out_of_the_model_also_after_a_crash(tmp_path, monkeypatch, sweep, has_masks):
-    def broken(self, sums):
-        is_broken = (self.client, self.task.base) == ("north", 3)
-        return noised(self, {name: -1000 * t for name, t in sums.items()} if is_broken else sums)
+    def broken(self, job, outgoing, noised):
+        factor = -1000 if (outgoing.owner, job.task.base) == ("north", 3) else 1
+        return answer(self, job, outgoing, lambda sums: noised({name: factor * t for name, t in sums.items()}))
 
     def check(outcome):
         assert (outcome.report.status, outcome.report.version) == ("finished", 6)
@@ -28,8 +28,8 @@ def test_a_broken_update_stays_out_of_the_model_also_after_a_crash(tmp_path, mon
                 ("north", "implausible")
             }
 
-    noised = Protect._noised
-    monkeypatch.setattr(Protect, "_noised", broken)
+    answer = NoisySums.answer
+    monkeypatch.setattr(NoisySums, "answer", broken)
     images = paint(tmp_path / "images", domains=SITES, per_class=60)
     document = {"sites": SITES, "model": BACKBONE, "method": "logistic", "privacy": {"epsilon": 8, "unit": "image"}}
     made = read(document | {"secure_aggregation": has_masks, "rounds": {"versions": 6}}, "r", {})

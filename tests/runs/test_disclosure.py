@@ -15,9 +15,9 @@ from pydantic import BaseModel
 import quorate
 from quorate.infra.state_store.state import claim_name
 from quorate.learning.pipeline import Label
-from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
-from quorate.orchestrator.privacy.budget import Budget
+from quorate.orchestrator.experiment.earlier_privacy import privacy_warnings
 from quorate.plugin import Choice
+from quorate.protection.budget import Budget
 from quorate.schemas.activity import Activity
 from quorate.schemas.disclosure import AT_NOISE, DISCLOSURES, POOL_ONLY, TRAINING, Kind, disclosures, markdown_table
 from quorate.schemas.messages import ClientSlot, TaskFailure

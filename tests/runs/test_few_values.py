@@ -13,12 +13,12 @@ from quorate.data.train_test_split import predefined
 from quorate.infra.formats.yaml_files import Document
 from quorate.learning.linear.frozen_probe import Moments
 from quorate.learning.methods.lora import FOR_HEAD
-from quorate.learning.privacy.wide import WideScale
 from quorate.orchestrator.experiment import loader
 from quorate.plugin import ListedImage, build_images
+from quorate.protection.kinds.masks import ExactSums
+from quorate.protection.steps.wide import WideScale
 from quorate.schemas.experiment import SiteData
 from quorate.workers.governance import masks
-from quorate.workers.privacy.protected_update import Protect
 from tests.support.masked_sites import MASKS
 from tests.support.objectives import command
 
@@ -114,13 +114,14 @@ def simulation(tmp_path_factory):
 def updates(tmp_path, monkeypatch):
     """Collects each owner's weight and update before they are masked."""
     monkeypatch.chdir(tmp_path)
-    collected, on_client = [], Protect.on_client
+    collected, protect = [], ExactSums.protect
 
-    def collect(protect, tensors, *more):
-        collected.append((protect.share.factor if protect.share else 1.0, tensors))
-        return on_client(protect, tensors, *more)
+    def collect(sums, job, outgoing):
+        share = sums.share(job, outgoing)
+        collected.append((share.factor if share else 1.0, outgoing.update.tensors))
+        return protect(sums, job, outgoing)
 
-    monkeypatch.setattr(Protect, "on_client", collect)
+    monkeypatch.setattr(ExactSums, "protect", collect)
     return collected
 
 

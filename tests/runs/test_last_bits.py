@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 
 from quorate.learning.method import ONCE
 from quorate.plugin import Client, Update
-from quorate.workers.privacy import coarse_plugins
+from quorate.protection.steps import coarse_plugins
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR, NARROW, Halfway, joint
 from tests.support.hospitals import BACKBONE, Federation

@@ -5,9 +5,9 @@ import shutil
 
 import pytest
 
-from quorate.learning.privacy.masks import seal
 from quorate.orchestrator.experiment import label_rules
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.protection.steps.masks import seal
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
 from quorate.workers.governance.masks import LATER_RUN

@@ -10,8 +10,8 @@ from safetensors.torch import load_file
 import quorate
 from quorate import ConfigError
 from quorate.compute.tensors import norm
+from quorate.protection.steps.masked_sum import MASKED
 from quorate.workers.execution.private_state import PrivateFiles
-from quorate.workers.privacy.protected_update import MASKED
 from tests.support.embedded import run
 from tests.support.noisy_steps import releases
 from tests.support.private_site import PLUGINS, Hospital, folder

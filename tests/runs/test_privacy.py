@@ -16,13 +16,12 @@ from quorate.learning.privacy import noise
 from quorate.orchestrator.audit.event_rules import History
 from quorate.orchestrator.engine.core.facts import UpdateRejected
 from quorate.orchestrator.engine.loop import Loop
-from quorate.orchestrator.privacy.budget import epsilon
-from quorate.orchestrator.privacy.masked_sum import unmasked_sum
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage.keys import sum_members
 from quorate.orchestrator.storage.lease import Lease
+from quorate.protection.budget import epsilon
+from quorate.protection.steps.masked_sum import MASKED, SEALED, unmasked_sum
 from quorate.schemas.privacy import Terms
-from quorate.workers.privacy.protected_update import MASKED, SEALED
 from tests.support.crashes import assert_survives_crashes, counted_run, places
 from tests.support.embedded import Fuse, Killed, run, runtime, stopped
 from tests.support.product import ClientResult, KeyHolder, OpenTask, canonical, plan, read_experiment, unpack

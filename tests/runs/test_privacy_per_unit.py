@@ -12,17 +12,17 @@ import torch
 from quorate import StoreError
 from quorate.infra.clock import VirtualClock
 from quorate.infra.state_store.stream import FileStream
-from quorate.learning.privacy import masks
 from quorate.learning.privacy.centring import ONE
 from quorate.learning.privacy.private_head import GRADIENT, OFFSETS
 from quorate.orchestrator.run import execute
+from quorate.protection.steps import masks
+from quorate.protection.steps.masked_sum import MASKED
 from quorate.reports import _protection
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
 from quorate.workers.execution.worker import Worker
 from quorate.workers.privacy import answers
-from quorate.workers.privacy.protected_update import MASKED
 from tests.support.embedded import Fuse, Fused, Killed, ignore, run
 from tests.support.policies import site_data
 from tests.support.private_site import METHOD, PLUGINS, PRIVACY, ROUNDS, Hospital, folder

@@ -10,9 +10,9 @@ from celery.exceptions import SoftTimeLimitExceeded
 from PIL import Image
 
 from quorate.infra.state_store.stream import START
-from quorate.learning.privacy.accounting import least_noise
+from quorate.protection.accounting import least_noise
 from quorate.schemas.experiment import Setting, SiteData
-from quorate.schemas.privacy import Protection
+from quorate.schemas.privacy import Instructions
 from quorate.schemas.splits import EarlierRun
 from tests.support.product import BlobRef, Data, Ledger, Policy, Site, canonical, pack, unpack
 from tests.support.toys import TOY, experiment, paint
@@ -53,7 +53,7 @@ class Probe:
         owners = ["north"] if model else []
         task = self.bench.office.task(kind, f"t{next(self.numbers)}", owners, model=model, base=base, own=True)
         changes = {"run": self.run, "clients": tuple(slot.model_copy(update=of_slot) for slot in task.clients)}
-        changes["protection"] = Protection(noise_multiplier=self.noise) if kind == "train" else None
+        changes["protection"] = Instructions(noise_multiplier=self.noise) if kind == "train" else None
         self.bench.worker.handle(task.model_copy(update=changes).model_dump_json())
         return json.loads(self.bench.stream.read(self.run, START, 0)[-1].body)
 

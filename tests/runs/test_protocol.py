@@ -16,9 +16,9 @@ from quorate.infra.sites import status
 from quorate.infra.sites.events import read_event
 from quorate.infra.sites.status import SiteStatus
 from quorate.infra.state_store.stream import START
-from quorate.orchestrator.privacy import key_holder_client
-from quorate.orchestrator.privacy.key_holder_client import GREETING, RemoteKeyHolder
-from quorate.orchestrator.privacy.key_holder_server import KeyHolderServer
+from quorate.protection import key_holder_client
+from quorate.protection.key_holder_client import GREETING, RemoteKeyHolder
+from quorate.protection.key_holder_server import KeyHolderServer
 from quorate.schemas.errors import ProtocolMismatch
 from quorate.schemas.protocol import WIRE
 from tests.support.hospitals import Federation, Trouble, joint_only, painted, scripted

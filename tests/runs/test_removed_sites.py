@@ -2,9 +2,9 @@
 
 import pytest
 
-from quorate.orchestrator.privacy import key_holder_client
-from quorate.orchestrator.privacy.key_holder_server import answer
 from quorate.orchestrator.run import execute
+from quorate.protection import key_holder_client
+from quorate.protection.key_holder_server import answer
 from quorate.schemas.errors import KeyHolderUnavailable
 from quorate.schemas.waiting import KEY_HOLDER
 from tests.support.four_sites import FOUR, images, joint

@@ -7,15 +7,14 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import torch
 
-from quorate.learning.privacy.accounting import cost_of
-from quorate.orchestrator.privacy.masked_sum import sealed_seed
+from quorate.protection.accounting import cost_of
+from quorate.protection.steps.masked_sum import MASKED, sealed_seed
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.experiment import with_values
-from quorate.schemas.privacy import MaskRequest, Privacy, SecureAggregation
+from quorate.schemas.privacy import MaskRequest, Privacy, SecureAggregation, Terms
 from quorate.schemas.withdrawals import Withdrawn
 from quorate.workers.governance.gate import Gate
 from quorate.workers.privacy.answers import Answers
-from quorate.workers.privacy.protected_update import MASKED, mask_terms
 from tests.support.embedded import Killed
 from tests.support.private_site import PRIVACY, Hospital, folder
 from tests.support.product import KeyHolder, Ledger, fingerprint, pack, unpack
@@ -124,7 +123,7 @@ def test_a_share_opens_only_in_a_sum_as_large_as_the_one_that_it_was_sized_for(t
     of_nine = sent_by(site)
     resume_with(site, {"rounds.floor": 3})
     assert not torch.equal(sent_by(site)[MASKED], of_nine[MASKED]) and charged_tasks(tmp_path) == 2
-    terms, holder = mask_terms(site.office.asked, "toy", len(of_nine[MASKED])), KeyHolder(tmp_path)
+    terms, holder = Terms(run="toy", length=len(of_nine[MASKED]), threshold=3, noised=True), KeyHolder(tmp_path)
     seeds = (sealed_seed("north", "t1", of_nine),)
     holder.check(MaskRequest(terms=terms.model_copy(update={"threshold": 9}), seeds=seeds))
     with pytest.raises(MaskRefused):

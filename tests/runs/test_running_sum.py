@@ -6,8 +6,8 @@ from math import inf
 import pytest
 
 from quorate import ConfigError
-from quorate.learning.privacy import share
 from quorate.orchestrator.audit.event_rules import History
+from quorate.protection.steps import share
 from tests.support.four_sites import FOUR, GOALS, IMAGES, NARROW, four, images, joint, sites
 from tests.support.hospitals import SITES, Trouble, assert_sites_survive_crashes
 from tests.support.product import plan

@@ -26,14 +26,14 @@ from quorate.infra.state_store.state import DISK, HUNG, hang_beat
 from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.outcome import pace
-from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder
-from quorate.orchestrator.privacy.key_holder_server import answer
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.service import loop_process
 from quorate.orchestrator.service.loop_process import Feed
 from quorate.orchestrator.service.spool import Job, Service, Submission
 from quorate.orchestrator.storage import lease, outages
 from quorate.orchestrator.storage.waiting import save_waiting
+from quorate.protection.key_holder_client import RemoteKeyHolder
+from quorate.protection.key_holder_server import answer
 from quorate.schemas.errors import KeyHolderUnavailable
 from quorate.schemas.waiting import KEY_HOLDER
 from quorate.status.live_page import render

@@ -22,11 +22,11 @@ from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.monitoring.progress_display import SITES_EVERY_S, ProgressDisplay
 from quorate.orchestrator.monitoring.prometheus import Metrics
 from quorate.orchestrator.monitoring.scalars import Scalars
-from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder
 from quorate.orchestrator.service.loop_process import Feed
 from quorate.orchestrator.service.spool import Submission
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.waiting import save_waiting
+from quorate.protection.key_holder_client import RemoteKeyHolder
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.activity import Activity
 from quorate.schemas.events import STARTS_ANEW, first

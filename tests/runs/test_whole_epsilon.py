@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.learning.privacy.accounting import cost_of, epsilon_of
 from quorate.orchestrator.storage.journal import FILE
 from quorate.orchestrator.storage.whole_privacy import composed, of_model
+from quorate.protection.accounting import cost_of, epsilon_of
 from quorate.schemas.privacy import Guarantee, rounded_up
 from tests.support.objectives import command
 from tests.support.product import read_journal, run_folder

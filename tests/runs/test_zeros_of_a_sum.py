@@ -7,9 +7,9 @@ import torch
 
 import quorate
 from quorate.learning.methods._moments import mean_and_covariance, symmetric
-from quorate.learning.privacy import last_bits
-from quorate.learning.privacy.wide import WideScale
 from quorate.plugin import Client
+from quorate.protection.steps import last_bits
+from quorate.protection.steps.wide import WideScale
 from quorate.reports import run_screen
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
 from tests.support import card_data

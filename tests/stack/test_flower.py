@@ -15,7 +15,7 @@ from playwright.sync_api import Browser, HttpCredentials, Page, ViewportSize, ex
 
 from quorate.data.shapes import generator
 from quorate.infra.runtime import connect_blobs
-from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder
+from quorate.protection.key_holder_client import RemoteKeyHolder
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.privacy import MaskRequest, Terms
 from tests.stack.servers import HANGS_S, asked_to_tell, eventually

@@ -1,21 +1,24 @@
 """Finds a pattern in the last bits of the integers that owners mask, without the help of the product's guard."""
 
 from collections import defaultdict
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
+from functools import partial
 from math import ceil, log2, sqrt
 
 import numpy as np
 import pytest
-import torch
 
 from quorate.learning.linear import admm
-from quorate.learning.privacy import clipping, last_bits
-from quorate.learning.privacy.share import STAMP
-from quorate.workers.execution.client_tasks import ClientTask
-from quorate.workers.privacy.protected_update import Protect
+from quorate.protection.kinds.masks import ExactSums
+from quorate.protection.kinds.noise_per_owner import MaskedClippedUpdates
+from quorate.protection.kinds.shared_noise import MaskedNoisySums
+from quorate.protection.masked import MaskedSums
+from quorate.protection.steps import clipping, coarse_plugins, last_bits
+from quorate.protection.steps.share import STAMP
+from quorate.schemas.privacy import LEVELS
 
 SIGMAS = 6
-ON_CLIENT = Protect.on_client
+PROTECT = {kind: kind.protect for kind in (ExactSums, MaskedClippedUpdates, MaskedNoisySums)}
 
 
 @dataclass(frozen=True)
@@ -51,25 +54,36 @@ def patterned(tensors):
     return {name for (name, *_), cosines in pooled.items() if abs(sum(cosines)) > SIGMAS * sqrt(len(cosines))}
 
 
-def integers_of(protect, update, kept):
-    """What `protect` puts under its mask."""
+def integers_of(mechanism, job, outgoing):
+    """What the mechanism puts under its mask."""
     seen = []
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Protect, "_masked", lambda _, integers, *__: seen.append(integers.astype(np.int64)) or {})
-        ON_CLIENT(protect, update, kept, torch.Generator())
+        patch.setattr(MaskedSums, "mask", lambda _, job, owner, ints, *more: seen.append(ints.astype(np.int64)) or {})
+        PROTECT[type(mechanism)](mechanism, job, outgoing)
     return seen[0]
 
 
-def masked_tensors(protect, update, kept, images=1):
+def masked_tensors(mechanism, job, outgoing):
     """The same for each tensor."""
-    scale = protect.scale(update)
+    update = outgoing.update.tensors
+    bits, step_of, extra = _grid(mechanism, job, outgoing)
     found = []
-    for name, integers in _by_name(protect, update, integers_of(protect, update, kept)):
+    for name, integers in _by_name(update, extra, integers_of(mechanism, job, outgoing)):
         numbers, places = np.unique(update[name].double().numpy(), return_index=True)
         places = places[(numbers != numbers.round()) & ~_is_exact_sum(name, update[name], places)]
-        step = protect.step(scale, name)
-        found.append(Masked(name, protect.task.base, 64 if scale else 32, step, images, integers[places]))
+        found.append(Masked(name, job.task.base, bits, step_of(name), outgoing.images, integers[places]))
     return found
+
+
+def _grid(mechanism, job, outgoing):
+    """The width of the integers, their step for each tensor, and the names of the single numbers that are added."""
+    if isinstance(mechanism, MaskedClippedUpdates):
+        return 32, lambda _: mechanism.step(job.instructions), [clipping.UNCLIPPED] if mechanism.adaptive else []
+    if isinstance(mechanism, MaskedNoisySums):
+        return 32, lambda _: mechanism.max_value(job.instructions.noise_multiplier) / LEVELS, []
+    scale = mechanism.scale(outgoing.update.tensors, job.instructions.weight_unit)
+    share = mechanism.share(job, outgoing)
+    return 64 if scale else 32, partial(mechanism.step, scale, share), [STAMP] if share else []
 
 
 def _is_exact_sum(name, tensor, places):
@@ -78,11 +92,8 @@ def _is_exact_sum(name, tensor, places):
     return name.endswith(admm.PRODUCTS) & (tensor.dim() == 3) & (places % width == width - 1)
 
 
-def _by_name(protect, update, integers):
-    privacy = protect.experiment.privacy
-    sizes = {name: tensor.numel() for name, tensor in update.items()}
-    sizes |= {STAMP: 1} if protect.share else {}
-    sizes |= {clipping.UNCLIPPED: 1} if privacy and privacy.adaptive_clip else {}
+def _by_name(update, extra, integers):
+    sizes = {name: tensor.numel() for name, tensor in update.items()} | dict.fromkeys(extra, 1)
     for name in sorted(sizes):
         own, integers = np.split(integers, [sizes[name]])
         if name in update:
@@ -90,32 +101,28 @@ def _by_name(protect, update, integers):
     assert not len(integers)
 
 
-def unguarded_tensors(protect, update, kept, images=1):
+def unguarded_tensors(mechanism, job, outgoing):
     """What it would put there without the guard."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(last_bits, "filled", lambda update, *_: (update, []))
-        return masked_tensors(protect, update, kept, images)
+        return masked_tensors(mechanism, job, outgoing)
 
 
 class Recorder:
     """Collects the masked tensors of all updates of a run, as they are and as they would be without the guard."""
 
     def __init__(self, monkeypatch):
-        self.guarded, self.unguarded, images = [], [], {}
-        make = ClientTask._protect
+        self.guarded, self.unguarded = [], []
 
-        def count_images(task, ready, share):
-            images[ready.slot.client] = len(ready.client.train)
-            return make(task, ready, share)
+        def record(mechanism, job, outgoing):
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(coarse_plugins, "warn", lambda *_: None)
+                self.guarded += masked_tensors(mechanism, job, outgoing)
+                self.unguarded += unguarded_tensors(mechanism, job, outgoing)
+            return PROTECT[type(mechanism)](mechanism, job, outgoing)
 
-        def record(protect, update, kept, generator):
-            quiet = replace(protect, on_coarse=lambda _: None)
-            self.guarded += masked_tensors(quiet, update, kept, images[protect.client])
-            self.unguarded += unguarded_tensors(quiet, update, kept, images[protect.client])
-            return ON_CLIENT(protect, update, kept, generator)
-
-        monkeypatch.setattr(ClientTask, "_protect", count_images)
-        monkeypatch.setattr(Protect, "on_client", record)
+        for kind in PROTECT:
+            monkeypatch.setattr(kind, "protect", record)
 
     def names(self, bits, base=0):
         """The tensors that have more than counts and zeros in the updates of this width and version."""

@@ -2,7 +2,7 @@
 
 import yaml
 
-from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.protection.key_holder import KeyHolder
 from quorate.schemas.experiment import Data
 from quorate.workers.governance.ledger import Ledger
 from tests.support.four_sites import FOUR

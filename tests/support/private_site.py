@@ -6,11 +6,11 @@ from typing import Any
 import torch
 
 from quorate.compute.tensors import unpack
-from quorate.orchestrator.privacy.budget import Budget
-from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.protection.budget import Budget
+from quorate.protection.key_holder import KeyHolder
 from quorate.schemas.experiment import Data
 from quorate.schemas.messages import BlobRef, Task
-from quorate.schemas.privacy import Protection
+from quorate.schemas.privacy import Instructions
 from quorate.workers.execution.site import Site
 from tests.support.policies import site_data
 from tests.support.worker_bench import Bench
@@ -35,7 +35,7 @@ class Hospital:
     def task(self, base: int = 0, noise: float | None = None) -> Task:
         self.asked += 1
         task = self.office.task("train", f"t{self.asked}", [self.name], model=self.model, base=base, own=True)
-        protection = Protection(noise_multiplier=self.noise if noise is None else noise, public_key=self.key)
+        protection = Instructions(noise_multiplier=self.noise if noise is None else noise, public_key=self.key)
         return task.model_copy(update={"protection": protection})
 
     def train(self, base: int = 0) -> dict[str, torch.Tensor]:

@@ -22,13 +22,13 @@ from quorate.learning.training import accuracy
 from quorate.models.open_clip import OpenClip
 from quorate.orchestrator import run
 from quorate.orchestrator.experiment.loader import plan, read_experiment
-from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import keys, run_folder
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.run_folder import Outcome
+from quorate.protection.key_holder import KeyHolder
 from quorate.reports import run_document
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.causes import Cause, Stop

@@ -1,14 +1,18 @@
 """A round with differential privacy or secure aggregation, without an engine."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import torch
 
 from quorate.compute.tensors import generator, norm
-from quorate.orchestrator.privacy.budget import Budget
-from quorate.orchestrator.privacy.mechanism import Mechanism
+from quorate.learning.opening import load_method
+from quorate.plugin import State, Traits, Update
+from quorate.protection.choice import protection_of
+from quorate.protection.mechanism import Arrivals, Coordinator, Job, Outgoing
+from quorate.protection.steps.masked_sum import KeyHolderLink
 from quorate.schemas.messages import BlobRef, Ref, Task
-from quorate.workers.privacy.protected_update import Protect
+from tests.support.product import ALL
 from tests.support.toys import experiment
 
 BLOB = Ref(blob=BlobRef(key="", sha256="0" * 64, size=0))
@@ -22,25 +26,44 @@ def random_update(seed, length):
     return {name: t * (length / norm(drawn)) for name, t in drawn.items()}
 
 
+def job_with(instructions, enrolment=None):
+    """A training task. With an enrolment, it is at a site that records no answers."""
+    task = Task(run="r", task_id="t", kind="train", base=0, deadline_s=1, seed=0, setting=BLOB, protection=instructions)
+    return Job(task, enrolment and SimpleNamespace(enrolment=enrolment, answers=lambda *_: None))
+
+
+def mechanism_for(asked, **traits):
+    """The halves for a method of which only these traits matter."""
+    return protection_of(asked).mechanism(SimpleNamespace(traits=Traits(**traits)))
+
+
 class Round:
-    """Its floor is 3. key_holder: a folder, or a URL."""
+    """Its floor is 3, and its method finds every sum plausible. key_holder: a folder, or a URL."""
 
     def __init__(self, key_holder, *, privacy=None, masked=False, quorum=3):
         rounds = {"in_flight": quorum, "quorum": quorum, "floor": 3}
-        method = "logistic" if privacy and "unit" in privacy else "fedclip"
-        made = experiment(method={"name": method}, privacy=privacy, secure_aggregation=masked, rounds=rounds)
-        url = f"file:{key_holder}" if isinstance(key_holder, Path) else key_holder
-        self.mechanism = Mechanism(made, made.privacy and Budget.of(made.privacy), "r", url)
+        name = "clipped_logistic" if privacy and privacy.get("unit") != "client" else "fedclip"
+        made = experiment(method={"name": name}, privacy=privacy, secure_aggregation=masked, rounds=rounds)
+        method = load_method(made)
+        method.implausible = lambda *_: ""
+        self.mechanism = protection_of(made).mechanism(method)
+        self.key_holder = KeyHolderLink(f"file:{key_holder}" if isinstance(key_holder, Path) else key_holder)
+
+    def at(self, server=None):
+        return Coordinator("r", State({ALL: {}}, server or {}), self.key_holder)
 
     def send(self, client, update, server=None, enrolment=None):
-        task = Task(
-            run="r", task_id="t", kind="train", base=0, deadline_s=1, seed=0,
-            setting=BLOB, inputs={"model": BLOB},
-            protection=self.mechanism.protection(server or {}),
-        )  # fmt: skip
-        protect = Protect(self.mechanism.experiment, task, client, enrolment)
-        return client, "t", protect.on_client(update, {}, generator(0))[0]
+        job = job_with(self.mechanism.instructions(self.at(server)), enrolment)
+        return client, "t", self.mechanism.protect(job, Outgoing(client, Update(update, 1.0), 1)).tensors
+
+    def rejection(self, *sent):
+        return self.mechanism.rejection(self.at(), sent)
+
+    def open(self, sent, form, server=None):
+        """The step, and the server tensors that change."""
+        opened = self.mechanism.open(self.at(server), Arrivals(sent, len(sent), form, len(sent)))
+        return opened.step, opened.server
 
     def step(self, updates, server=None):
         sent = [self.send(f"c{i}", update, server) for i, update in enumerate(updates)]
-        return self.mechanism.step(sent, len(sent), updates[0], server or {})
+        return self.open(sent, updates[0], server)

@@ -4,6 +4,7 @@ It trains the real method on made-up features, and protects its updates, so that
 """
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 from quorate.compute.tensors import unpack
 from quorate.infra.plugins import load
@@ -11,7 +12,9 @@ from quorate.learning.local_steps import LocalSteps
 from quorate.learning.method import Client
 from quorate.learning.opening import load_method
 from quorate.learning.pipeline import Label, encode_update, of_method, write_state, write_update
-from quorate.learning.privacy.share import REPLACES, Share
+from quorate.protection.choice import protection_of
+from quorate.protection.mechanism import Job
+from quorate.protection.sending import protected_update
 from quorate.schemas.base import canonical, derive, digest
 from quorate.schemas.disclosure import ENCODED
 from quorate.schemas.errors import BlobMissing
@@ -20,7 +23,6 @@ from quorate.schemas.messages import ClientResult, Description, Manifest, Portio
 from quorate.workers.execution.blob_client import BlobClient
 from quorate.workers.execution.failures import task_failure
 from quorate.workers.execution.private_state import PrivateFiles
-from quorate.workers.privacy.protected_update import Protect
 from tests.support import toys
 
 CLASSES = tuple(toys.COLOURS)
@@ -84,27 +86,18 @@ class ScriptedWorker:
             train=toys.examples(setting, self.split.train, seed), val=toys.examples(setting, self.split.val, seed + 1),
             steps=LocalSteps(task.portion or Portion()),
         )  # fmt: skip
-        update = method.train(client)
-        masks = [self._masks(task, client, method, kept)] if sent.experiment.is_protected else []
+        mechanism = protection_of(sent.experiment).mechanism(method)
+        job = Job(task, SimpleNamespace(enrolment=self.site.data.key_holder, answers=lambda *_: None))
+        update, metrics = protected_update(mechanism, job, client, method.train(client), private=kept, transforms=())
         codec = load("quorate.learning.codecs", sent.experiment.codec)
-        encoded = encode_update(client, update, private=kept, codec=codec, transforms=masks)
-        share = masks[0].share if masks else None
-        weight = update.weight if share or not masks else 1.0
-        metrics = {REPLACES: 1.0} if share and share.replaces else {}
+        encoded = encode_update(client, update, private=kept, codec=codec)
+        weight = update.weight
         private = self.private.write(task.run, slot, encoded.private)
         data = write_update(encoded.packed, Label(slot.client, weight, metrics, private, 0))
         blob, _ = self.blobs.upload(slot.outputs["update"], data)
         effort = {"steps": max(client.steps.taken), "training_s": 0.009} if task.portion and client.steps.taken else {}
         result = {"update": blob, "private": private, "weight": weight, "metrics": metrics, "payload_bytes": blob.size}
         return {"results": [ClientResult(client=slot.client, **result, **effort)]}
-
-    def _masks(self, task, client, method, kept):
-        experiment, protection, share = client.setting.experiment, task.protection, None
-        if experiment.has_running_sum and protection.weight_unit:
-            replaces = client.name in protection.in_sum and bool(kept)
-            share = Share(task.base, len(client.train) / protection.weight_unit, replaces)
-        traits, enrolment = method.traits, self.site.data.key_holder
-        return Protect(experiment, task, client.name, enrolment, traits.incremental, share=share, once=traits.once)
 
     def _prepare(self, task):
         """The setting as it was sent, as the method gets it, and the method."""

@@ -5,7 +5,7 @@ from collections import defaultdict
 import numpy as np
 import torch
 
-from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.protection.key_holder import KeyHolder
 from quorate.workers.execution.client_tasks import ClientTask
 
 

@@ -39,29 +39,24 @@ from quorate.learning.pipeline import (
     read_label,
     write_update,
 )
-from quorate.learning.privacy.share import REPLACES, Share
 from quorate.learning.privacy.units import training_groups
 from quorate.learning.training import one_thread
 from quorate.learning.update_stack import Row, read_labels, write_stack
+from quorate.protection.choice import protection_of
+from quorate.protection.mechanism import Job, Mechanism
+from quorate.protection.sending import protected_update
 from quorate.schemas.base import derive
 from quorate.schemas.errors import ConfigError, DataError, GrantRefused, Refused
 from quorate.schemas.messages import ClientResult, ClientSlot, Portion
-from quorate.schemas.privacy import Enrolment
-from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.workers.execution._ready import Ready, result_of
 from quorate.workers.execution.failures import failure_code, is_timeout, public_message, redact_urls
 from quorate.workers.execution.resources import concatenate, select
 from quorate.workers.execution.task_inputs import TaskInputs
 from quorate.workers.execution.unsent_update import UnsentUpdate
 from quorate.workers.governance.gate import Gate
-from quorate.workers.privacy import choice, coarse_plugins
-from quorate.workers.privacy.answers import Answers, scope_of
-from quorate.workers.privacy.noisy_counts import ExactCounts, weights_of_test_images
-from quorate.workers.privacy.noisy_training import Mask, NoisyUpdate, noisy_update
-from quorate.workers.privacy.protected_update import Protect
+from quorate.workers.privacy.site_records import SiteRecords
 from quorate.workers.scoring._certifying import choosing_places
 from quorate.workers.scoring.evaluator import Evaluator
-from quorate.workers.scoring.owner_scores import Evaluation
 
 BATCH, BATCH_OF = 64, {"cuda": 512}
 """The most clients whose examples are in memory at the same time, and that are trained together, by device. An H100 was
@@ -92,16 +87,9 @@ class ClientTask(TaskInputs):
 
         Raises ConnectionTooSlow before any training if the updates could not be uploaded in time.
         """
-        experiment = self.setting.experiment
-        is_clipped = self.method.traits.clips and not experiment.transforms
-        if self.resources.site and experiment.unit_privacy and not (is_clipped or self._has_noisy_steps):
-            raise Refused("privacy per image or group needs a method that clips each, or takes noisy steps")
-        if self.task.portion and experiment.privacy:  # a repeated question must get the same answer
-            raise Refused("a private run keeps whole tasks")
+        self._mechanism.check(self._job)
         if self.task.stacked and self.resources.site:  # a stack would pass by the site's protections
             raise Refused("a site uploads each update by itself")
-        if self.resources.site and experiment.unit_privacy and len(self.task.clients) > 1:
-            raise Refused("with noise a site is one owner")
         if self.gate:
             self.gate.admit_sum(self.sent, self.method, self.all_training_owners)
         form = self.method.form(self.incoming)
@@ -174,19 +162,7 @@ class ClientTask(TaskInputs):
     def _train_batch(self, ready: list[Ready]) -> Iterator[Trained]:
         activity.report("training")
         clients = [r.client for r in ready]
-        updates = map(self._noisy_update, ready) if self._has_noisy_steps else self.method.train_many(clients)
-        yield from zip(ready, updates, strict=True)
-
-    def _noisy_update(self, ready: Ready) -> Update | Exception:
-        try:
-            before_draw = self.gate.admit_draw if self.gate else lambda: None
-            return noisy_update(self.method, ready.client, self.task, self._answers(ready.slot), before_draw)
-        except Exception as e:  # the other clients must still be trained
-            return e
-
-    @property
-    def _has_noisy_steps(self) -> bool:
-        return self.method.adds_own_noise(self.setting.experiment)
+        yield from zip(ready, self._mechanism.train(self._job, clients), strict=True)
 
     @cached_property
     def _is_crowd(self) -> bool:
@@ -262,7 +238,7 @@ class ClientTask(TaskInputs):
         """The owners whose images a client trains on: the client itself, or all owners for a method that pools."""
         own = self.owner(slot)
         if not self.method.traits.pools:
-            if not (len(own.parts.train) or self.resources.adds_noise):  # it then sends only the noise
+            if not self.resources.trains(own):
                 raise DataError(f"{slot.client} has no image left to train on")
             return [own]
         if self.resources.site:
@@ -275,21 +251,11 @@ class ClientTask(TaskInputs):
         effort = ready.effort() if self._portion else {}
         update = replace(update, tensors=on_device(update.tensors, CPU), private=on_device(update.private, CPU))
         codec, transforms = self._encoding
-        experiment = self.setting.experiment
-        if isinstance(update, NoisyUpdate):
-            if experiment.secure_aggregation:
-                transforms = [*transforms, self._mask(ready, update.seed)]
-                update = replace(update, weight=1.0)
-        elif experiment.is_protected:
-            # The weight is not protected. So it may only be the number of images, which the run knows already.
-            is_exact_sum = experiment.has_running_sum and not experiment.privacy
-            is_weighted = is_exact_sum and update.weight == len(ready.client.train)
-            update = replace(update, weight=update.weight if is_weighted else 1.0)
-            share = self._share(ready, update.weight)
-            if share and share.replaces:
-                ready = replace(ready, metrics=ready.metrics | {REPLACES: 1.0})
-            transforms = [*transforms, self._protect(ready, share)]
-        encoded = encode_update(ready.client, update, private=ready.private, codec=codec, transforms=transforms)
+        update, metrics = protected_update(
+            self._mechanism, self._job, ready.client, update, private=ready.private, transforms=transforms
+        )
+        ready = replace(ready, metrics=ready.metrics | metrics)
+        encoded = encode_update(ready.client, update, private=ready.private, codec=codec)
         private = self.private.write(self.task.run, ready.slot, encoded.private)
         label = ready.allowed_label(update, private, self.resources.site)
         data = write_update(encoded.packed, label)
@@ -299,19 +265,6 @@ class ClientTask(TaskInputs):
             if self._unsent:
                 self._unsent.keep(data)
             raise
-
-    def _protect(self, ready: Ready, share: Share | None) -> Protect:
-        """The last transform of a protected update."""
-        traits = self.method.traits
-        return Protect(
-            self.setting.experiment, self.task, ready.slot.client, self._enrolment,
-            incremental=traits.incremental, once=traits.once, answers=self._answers(ready.slot), share=share,
-            on_coarse=partial(coarse_plugins.warn, self.task.run, self.setting.experiment),
-        )  # fmt: skip
-
-    def _mask(self, ready: Ready, seed: bytes) -> Mask:
-        plain = self.setting.experiment.model_copy(update={"privacy": None})
-        return Mask(plain, self.task, ready.slot.client, self._enrolment, seed=seed)
 
     def _send(self, slot: ClientSlot, data: bytes, label: Label) -> ClientResult:
         """An earlier attempt may have died between its upload and its report. What it uploaded counts."""
@@ -323,14 +276,6 @@ class ClientTask(TaskInputs):
     @cached_property
     def _unsent(self) -> UnsentUpdate | None:
         return UnsentUpdate.of(self.task, self.resources.site)
-
-    def _share(self, ready: Ready, weight: float) -> Share | None:
-        """None without a running sum. An owner that has lost its private state sends a whole share."""
-        protection = self.task.protection
-        if not (self.setting.experiment.has_running_sum and protection and protection.weight_unit):
-            return None
-        replaces = ready.slot.client in protection.in_sum and bool(ready.private)
-        return Share(self.task.base, weight / protection.weight_unit, replaces)
 
     def _row(self, ready: Ready, update: Update) -> Row:
         return Row(ready.label(update, None), on_device(update.tensors, CPU))
@@ -353,30 +298,18 @@ class ClientTask(TaskInputs):
         site = self.resources.site
         return None if site and site.data.policy.smallest_count > 1 else self.task.portion
 
+    @cached_property
+    def _mechanism(self) -> Mechanism:
+        return protection_of(self.setting.experiment).mechanism(self.method)
+
     @property
-    def _enrolment(self) -> Enrolment | None:
-        return self.resources.site.data.key_holder if self.resources.site else None
+    def _job(self) -> Job:
+        return Job(self.task, self._site)
 
-    def _answers(self, slot: ClientSlot) -> Answers | None:
-        """What a site's client has sent in a run with privacy per image or group. A simulation has no such record."""
-        site, privacy = self.resources.site, self.setting.experiment.unit_privacy
-        if not (site and privacy):
-            return None
-        choice.bind(site.data.private, self.task.run, self.sent)
-        answers = Answers(site.data.private, self.task.run, slot.client, privacy, scope_of(self.setting))
-        return replace(answers, on_answer=self.gate.expect_update) if self.gate else answers
-
-    def _noisy_counts(self, slot: ClientSlot, found: Evaluation) -> NoisyCounts | None:
-        """What a site tells of the last version, with `evaluate.noisy_scores`."""
-        experiment = self.setting.experiment
-        has_exact_model = self.method.has_personal_models and not self.method.traits.noisy_state
-        is_due = experiment.evaluate.noisy_scores and self.has_last_version and not has_exact_model
-        answers = self._answers(slot) if is_due else None
-        if not (self.gate and answers and answers.has_any()):
-            return None
-        weights = weights_of_test_images(found.owner, answers.budget.unit)
-        exact = ExactCounts.of(found.test, found.zero_shot, weights, len(self.setting.classes))
-        return self.gate.noisy_counts(slot.client, exact)
+    @property
+    def _site(self) -> SiteRecords | None:
+        """Not cached, like `_evaluator`."""
+        return SiteRecords(self, self.gate) if self.gate else None
 
     @cached_property
     def _encoding(self) -> tuple[Codec, list[Transform]]:
@@ -387,4 +320,5 @@ class ClientTask(TaskInputs):
     @property
     def _evaluator(self) -> Evaluator:
         """Not cached: a cycle of references would keep the tensors in memory after the task."""
-        return Evaluator(self, self.on_scores, self._noisy_counts)
+        site = self._site
+        return Evaluator(self, self.on_scores, site.noisy_counts if site else lambda *_: None)

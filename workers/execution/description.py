@@ -3,6 +3,7 @@
 from quorate.data.label_matrix import present_classes
 from quorate.data.splitting.owners import Owners
 from quorate.data.splitting.split_gaps import site_test
+from quorate.protection.choice import protection_of
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Description, Split, Task
 from quorate.schemas.privacy import Enrolment
@@ -10,7 +11,6 @@ from quorate.schemas.splits import SplitChanges, SplitRecord
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site, recorded_by_client, shared_domains
 from quorate.workers.execution.site_result import split_of
-from quorate.workers.privacy.protected_update import trial_seed
 
 
 def describe(
@@ -56,9 +56,9 @@ def _of_site_file(site: Site, owners: Owners, fingerprint: str) -> Description:
 def with_trial_seeds(
     found: Description, experiment: Experiment, task: Task, enrolment: Enrolment | None
 ) -> Description:
-    """Return the description with a trial seed for each client that trains, if the task names a key holder."""
-    clients = [name for name, split in found.clients.items() if split.weight and task.protection]
-    return found.model_copy(update={"trial_seeds": tuple(trial_seed(experiment, task, c, enrolment) for c in clients)})
+    """Return the description with what the protection tries out for each client that trains."""
+    clients = [name for name, split in found.clients.items() if split.weight]
+    return found.model_copy(update={"trial_seeds": protection_of(experiment).trial_seeds(task, clients, enrolment)})
 
 
 def _classes_by_client(owners: Owners) -> dict[str, tuple[str, ...]]:

@@ -113,6 +113,10 @@ class Resources:
         """Whether this is a site at the level `noise`, where only the noisy numbers may depend on the images."""
         return bool(self.site and self.site.data.policy.level == "noise")
 
+    def trains(self, owner: Owner) -> bool:
+        """Whether an owner sends updates. Without images it may still send noise, or its silence would tell."""
+        return self.adds_noise or len(owner.parts.train) > 0
+
     def read_setting(self, ref: Ref) -> SentSetting:
         """A task's setting as it was sent, perhaps before the run has agreed on it. Raises BlobError, ConfigError."""
         try:

@@ -437,8 +437,7 @@ class Worker:
         activity.report("loading the backbone")
         self._blobs.start_task(task.deadline_s, task.deadline_key)  # the run has waited while the listing advanced
         if self._gate:
-            always = self._resources.adds_noise
-            training = [name for name, owner in owners.clients.items() if always or len(owner.parts.train)]
+            training = [name for name, owner in owners.clients.items() if self._resources.trains(owner)]
             self._gate.admit_owners((owners.clients | owners.held_out).values(), training)
             if method:
                 self._gate.admit_method(method, owners.clients.values())
@@ -446,7 +445,7 @@ class Worker:
         with self._encoding_in_time(task):
             encode_before_joining(task, owners, self._resources)
         description = describe(experiment, owners, record, changes, self._resources)
-        if self.site and experiment.privacy and experiment.secure_aggregation:
+        if self.site:
             description = with_trial_seeds(description, experiment, task, self.site.data.key_holder)
         uploaded, _ = self._blobs.upload(task.outputs["description"], canonical(self._allowed(description)))
         return TaskOutput(outputs={"description": uploaded})

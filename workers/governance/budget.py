@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from quorate.learning.privacy.accounting import cost_of
+from quorate.protection.accounting import cost_of
 from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.policy import Policy

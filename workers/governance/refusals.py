@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from pydantic import ValidationError
 
 from quorate.data.label_matrix import label_matrix
-from quorate.learning.privacy.accounting import cost_of
+from quorate.protection.accounting import cost_of
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import PUBLISHED_BACKBONES, Experiment, SiteData

@@ -15,7 +15,7 @@ from pydantic import ValidationError
 from quorate.infra.disk.files import os_errors, read_whole, write_whole
 from quorate.infra.state_store.state import StateStore, site_beat
 from quorate.infra.state_store.stream import Author, Entry, StreamWriter
-from quorate.learning.privacy.accounting import epsilon_of
+from quorate.protection.accounting import epsilon_of
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import LedgerError
 from quorate.schemas.experiment import SiteData

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from quorate.compute.tensors import Tensors, pack, unpack
-from quorate.learning.privacy.accounting import least_noise
 from quorate.learning.setting import Setting
+from quorate.protection.accounting import least_noise
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import Refused, StoreError
 from quorate.schemas.privacy import Privacy

@@ -26,7 +26,7 @@ from quorate.data.path_list import PathList
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.splitting.private_units import private_units
 from quorate.infra.terminal.formatting import counted, path_text
-from quorate.learning.privacy.accounting import cost_of, epsilon_of
+from quorate.protection.accounting import cost_of, epsilon_of
 from quorate.schemas.advice import Command, Flag, Wording, advise
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.policy import Policy

@@ -34,7 +34,7 @@ def rejection(state: RunState, task: OpenTask, result: ClientResult) -> Rejected
         return Rejected(reason="counted", detail=f"{client} has counted for version {task.base}")
     if state.has_moved(task, client):
         return Rejected(reason="moved", detail=f"{client} is not in {task.group} any more")
-    return _too_late(state, task) or _out_of_step(state, task, result) or _against_protection(state, client)
+    return _too_late(state, task) or _out_of_step(state, task, result) or _beyond_limits(state, client)
 
 
 def _too_late(state: RunState, task: OpenTask) -> Rejected | None:
@@ -72,11 +72,9 @@ def _out_of_step(state: RunState, task: OpenTask, result: ClientResult) -> Rejec
     return None
 
 
-def _against_protection(state: RunState, client: str) -> Rejected | None:
-    if not state.rules.experiment.is_protected:
-        return None
+def _beyond_limits(state: RunState, client: str) -> Rejected | None:
     if state.ledger.is_exhausted(client):
         return Rejected(reason="privacy budget", detail=f"{client} has taken part {state.ledger.max_updates} times")
-    if client in state.accepted_clients():
+    if state.rules.limits.counts_owner_once and client in state.accepted_clients():
         return Rejected(reason="counted", detail=f"{client} has an update in this version")
     return None

@@ -159,7 +159,7 @@ def free_clients(state: RunState, group: str = ALL) -> list[str]:
     counted = (client for client, base, of in state.seen if (base, of) == (current.base, group))
     taken = {*state.training_clients(), *current.tried, *counted}
     may_move = len(state.rounds) > 1 and state.spec.refill == "at_close"  # with the version that counts its update
-    if may_move or state.rules.experiment.is_protected:  # a client has at most one update in each protected sum
+    if may_move or state.rules.limits.counts_owner_once:
         taken |= state.accepted_clients()
     if state.ledger.max_updates:
         taken.update(filter(state.ledger.is_exhausted, clients))
@@ -212,8 +212,8 @@ def _overdue(state: RunState, tasks: list[OpenTask], group: str) -> list[OpenTas
 
 
 def _known_to_be_slow(state: RunState) -> set[str]:
-    """With only noise, those whose update was late for the last version. They would miss the grace period again."""
-    if not state.rules.experiment.has_only_noise:
+    """Those whose update was late for the last version, if the run assumes that they would be late again."""
+    if not state.rules.limits.passes_over_slow:
         return set()
     return {update.client for update in state.commit.counted if update.base < state.version - 1}
 
@@ -234,7 +234,7 @@ def fewest_clients(state: RunState, group: str = ALL) -> int:
 
 def _would_expose_labels(state: RunState) -> bool:
     """Whether too few of the accepted clients record some label that a masked run learns (see `label_rules`)."""
-    sites = state.descriptions if state.rules.experiment.secure_aggregation else ()
+    sites = state.descriptions if state.rules.limits.guards_rare_labels else ()
     if not any(site.recorded for site in sites):
         return False
     least = state.rules.least

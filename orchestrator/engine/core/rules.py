@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from random import Random
 from typing import TYPE_CHECKING, Protocol
 
 from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy
+from quorate.protection.base import RoundLimits
+from quorate.protection.choice import protection_of
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import OpenTask
@@ -64,6 +67,11 @@ class Rules:
     ensembles: bool = False  # other groups go on while a worker refines the model of one
     keeps_latest: bool = False  # the run needs each client's last counted update
     has_moving_averages: bool = False  # so a stand-in has a part in how far the model moves
+
+    @cached_property
+    def limits(self) -> RoundLimits:
+        """What the run's protection demands of the rounds."""
+        return protection_of(self.experiment).limits
 
     @property
     def moment_rounds(self) -> int:

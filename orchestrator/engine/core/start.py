@@ -180,14 +180,14 @@ def _present(state: RunState, descriptions: Iterable[Description], absent: Colle
 
 
 def _lacks_owners(state: RunState, descriptions: Collection[Description], absent: Collection[str]) -> bool:
-    return active_clients(state, _present(state, descriptions, absent)) < state.rules.experiment.fewest_at_start
+    return active_clients(state, _present(state, descriptions, absent)) < state.rules.limits.fewest_at_start
 
 
 def _is_doomed(state: RunState, descriptions: Collection[Description], absent: Collection[str]) -> bool:
     """Whether sites have dropped out, and the floor is out of reach even if each absent one brings a client."""
     present = _present(state, descriptions, absent)
     has_lost_sites = len(present) + len(absent) < len(state.rules.sites)
-    return has_lost_sites and active_clients(state, present) + len(absent) < state.rules.experiment.fewest_at_start
+    return has_lost_sites and active_clients(state, present) + len(absent) < state.rules.limits.fewest_at_start
 
 
 def cannot_do_without(state: RunState, sites: Collection[str]) -> bool:
@@ -196,7 +196,7 @@ def cannot_do_without(state: RunState, sites: Collection[str]) -> bool:
         return True
     absent = sites_without_answer(state)
     present = _present(state, described(state).fitting or state.descriptions, absent)
-    return active_clients(state, present) + len(absent.difference(sites)) < state.rules.experiment.fewest_at_start
+    return active_clients(state, present) + len(absent.difference(sites)) < state.rules.limits.fewest_at_start
 
 
 def _can_begin(state: RunState, descriptions: Collection[Description]) -> bool:

@@ -86,7 +86,7 @@ def _why_all_are_needed(state: RunState, group: str) -> Reason | None:
 def _needs_all_moments(state: RunState) -> bool:
     """Late moments are rejected. That would waste a privacy budget, or spoil a head that is fitted only once."""
     is_opening = state.version - state.first_version < state.rules.moment_rounds
-    return is_opening and bool(state.rules.experiment.privacy or state.rules.policy.opening)
+    return is_opening and (state.rules.limits.needs_all_moments or bool(state.rules.policy.opening))
 
 
 def _would_expose_first_share(state: RunState) -> bool:

@@ -6,7 +6,6 @@ from math import inf
 from quorate.compute.tensors import Tensors, size
 from quorate.learning.method import with_limits
 from quorate.learning.pipeline import open_update
-from quorate.learning.privacy.share import REPLACES
 from quorate.orchestrator.engine.core import admission, facts
 from quorate.orchestrator.engine.core.actions import Admit
 from quorate.orchestrator.engine.core.facts import Fact
@@ -26,6 +25,7 @@ from quorate.orchestrator.engine.effects.update_checks import (
 )
 from quorate.orchestrator.experiment.preflight import unreadable_hint
 from quorate.orchestrator.storage import keys
+from quorate.protection.steps.share import REPLACES
 from quorate.schemas.causes import Cause
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.messages import ClientResult, Manifest, Rejected

@@ -17,7 +17,7 @@ from quorate.orchestrator.engine.core.site_status import busy_sites
 from quorate.orchestrator.engine.core.state import ASSUMED_IMAGES, RunState
 from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.experiment.preflight import needs_all_sites
-from quorate.orchestrator.privacy.key_holder_client import waits_announced_to
+from quorate.protection.key_holder_client import waits_announced_to
 from quorate.schemas.activity import Activity
 from quorate.schemas.causes import Cause
 from quorate.schemas.events import held_versions

@@ -8,8 +8,8 @@ from quorate.orchestrator.experiment import vote_rules
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.starting_model import split_warnings
 from quorate.orchestrator.experiment.unused_keys import owner_count_warnings
-from quorate.orchestrator.privacy.budget import group_epsilon
 from quorate.orchestrator.simulation.simulator import Simulator
+from quorate.protection.budget import group_epsilon
 from quorate.schemas._site_classes import lone_class_warnings
 from quorate.schemas.experiment import Setting
 from quorate.schemas.from_events._image_sets import digests
@@ -28,7 +28,7 @@ def site_warnings(plan: Plan, description: Description) -> Iterator[str]:
     """What the description of a site, or of the pool, means for test images and for the privacy budget."""
     only_scores = plan.experiment.evaluate.all_images
     yield from split_warnings(description.split_changes, description.site, only_scores=only_scores)
-    budget = plan.privacy_budget
+    budget = plan.protection.budget
     clients = sum(split.weight > 0 for split in description.clients.values())
     if budget and description.site and clients > 1:
         whole = group_epsilon(budget.spent(budget.participations, budget.spec.clip), clients)

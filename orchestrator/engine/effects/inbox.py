@@ -203,7 +203,7 @@ class Inbox:
         """Find out which sites were removed, whose workers hang, and which cannot write."""
         runtime = self.context.runtime
         removed = runtime.removed_sites()
-        if self.state.rules.experiment.secure_aggregation and runtime.is_key_holder_removed():
+        if KEY_HOLDER in self.state.rules.limits.parties and runtime.is_key_holder_removed():
             removed |= {KEY_HOLDER}
         if removed != self.state.removed:
             yield facts.Removed(removed)

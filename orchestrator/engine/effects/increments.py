@@ -2,17 +2,13 @@
 
 from dataclasses import replace
 
-import torch
-
 from quorate.compute.tensors import Tensors
 from quorate.infra.terminal.formatting import listed
 from quorate.learning.method import Method, State
-from quorate.learning.privacy.wide import has_wide_numbers
 from quorate.orchestrator.engine.core import owners
 from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.causes import Cause
-from quorate.schemas.privacy import WIDTH
 
 
 def update_form(method: Method, model: Tensors, *, is_first: bool) -> Tensors:
@@ -21,15 +17,9 @@ def update_form(method: Method, model: Tensors, *, is_first: bool) -> Tensors:
     return {name: t for name, t in form.items() if is_first or name not in method.traits.once}
 
 
-def needs_64_bits(plan: Plan, model: State) -> bool:
-    """Whether the updates of this version are masked, and have numbers that need more than 32 bits."""
-    names = (name for tensors in model.tensors.values() for name in update_form(plan.method, tensors, is_first=True))
-    return has_wide_numbers(plan.experiment, names, incremental=plan.method.traits.incremental)
-
-
 def with_width(plan: Plan, model: State) -> State:
-    """Return the version with a record of that."""
-    return replace(model, server=model.server | {WIDTH: torch.tensor(64.0)}) if needs_64_bits(plan, model) else model
+    """Return the version with a record of the form in which its updates travel."""
+    return replace(model, server=model.server | plan.mechanism.version_marks(model))
 
 
 def warn_of_unheard(context: Context, at: float) -> None:

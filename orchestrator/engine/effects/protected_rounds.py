@@ -1,29 +1,23 @@
-"""Admission and aggregation in a run with differential privacy or secure aggregation.
+"""Lets the coordinator's half of the run's protection admit and open the updates.
 
 The commits say how often each client has taken part, so the spent budget survives a crash.
 """
 
 import json
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager
 from dataclasses import replace
-from functools import partial
-from math import sqrt
 from statistics import fmean
 
 import torch
 
-from quorate.compute.tensors import Tensors, norm, size
+from quorate.compute.tensors import Tensors, size
 from quorate.infra.runtime import Runtime
-from quorate.learning.method import ONCE, State, with_limits
-from quorate.learning.pipeline import Codec
-from quorate.learning.privacy import fixed_point
-from quorate.learning.privacy.share import STAMP
-from quorate.learning.privacy.wide import WideScale
+from quorate.learning.method import ONCE, State
 from quorate.orchestrator.engine.core.admission import TOO_LATE
 from quorate.orchestrator.engine.core.facts import Voided
 from quorate.orchestrator.engine.effects.context import Context
-from quorate.orchestrator.engine.effects.increments import needs_64_bits, update_form, with_width
+from quorate.orchestrator.engine.effects.increments import update_form, with_width
 from quorate.orchestrator.engine.effects.running_sum import (
     COARSE,
     OLD_UNIT,
@@ -35,23 +29,22 @@ from quorate.orchestrator.engine.effects.running_sum import (
 )
 from quorate.orchestrator.engine.effects.update_checks import admit
 from quorate.orchestrator.experiment.straggler_policy import Reason
-from quorate.orchestrator.privacy import key_holder_client
-from quorate.orchestrator.privacy.masked_sum import MaskedCodec, Sent
-from quorate.orchestrator.privacy.mechanism import Mechanism
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import LARGEST, Commits, put_once
 from quorate.orchestrator.storage.lease import Lease
+from quorate.protection import key_holder_client
+from quorate.protection.mechanism import Arrivals, Coordinator
+from quorate.protection.steps.masked_sum import KeyHolderLink
+from quorate.protection.steps.share import STAMP
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import AggregationError, MaskRefused, RunFailed
-from quorate.schemas.messages import ALL, ClientResult, Rejected
-from quorate.schemas.privacy import WIDTH, Protection
+from quorate.schemas.messages import ClientResult, Description, Rejected
+from quorate.schemas.privacy import WIDTH, Instructions
 from quorate.schemas.run_records import Accepted, OpenTask
+from quorate.schemas.waiting import KEY_HOLDER
 
 MAX_SKIPPED = 5
 """So many sums in a row that cannot be unmasked end the run."""
-
-MAX_ROUNDING = 0.1
-"""The rounding error, as a share of the step, above which a run warns."""
 
 
 def keeping_lease(lease: Lease) -> AbstractContextManager[None]:
@@ -69,15 +62,18 @@ def _must_end(runtime: Runtime, lease: Lease) -> bool:
     return runtime.state.flagged(lease.run, "cancel") or runtime.is_key_holder_removed()
 
 
-def _implausible(context: Context, sums: Tensors) -> str:
-    return context.plan.method.implausible(sums, with_limits(context.model, ALL))
+def after_trial(context: Context, description: Description) -> Description | str:
+    """Return a site's description without its trial seeds, or why its updates would not count. Raises StoreError."""
+    link = KeyHolderLink(context.runtime.key_holder)
+    refusal = context.plan.protection.trial_refusal(description.trial_seeds, context.run, link)
+    return refusal or description.model_copy(update={"trial_seeds": ()})
 
 
 class ProtectedRounds:
     """Connects the mechanism and the budget with the state of a run.
 
     only_replays: a masked run that is cancelled, or has lost its key holder, reads the stream only for its journal.
-    sums: it admits and adds the updates. Those of noisy steps are ordinary ones, unless they are masked.
+    sums: it admits and adds the updates. Otherwise they are ordinary ones, which the run's aggregator folds.
     revealed: the clients whom the last merge has found in a sum from before a crash.
     """
 
@@ -88,26 +84,26 @@ class ProtectedRounds:
         self.state = context.state
         self.revealed: Collection[str] = ()
         runtime = context.runtime
-        self.budget = plan.privacy_budget
-        masked = plan.experiment.secure_aggregation
-        has_own_noise = plan.method.adds_own_noise(plan.experiment)
-        self.sums = bool(masked) or not has_own_noise
-        self.mechanism = Mechanism(
-            plan.sealed_experiment, self.budget, lease.run, runtime.key_holder, has_own_noise=has_own_noise,
-            members=plan.members, implausible=partial(_implausible, context),
-        )  # fmt: skip
-        self.only_replays = bool(masked) and _must_end(runtime, lease)
-        if masked:
+        limits = plan.protection.limits
+        self.budget = plan.protection.budget
+        self.mechanism = plan.mechanism
+        self.sums = self.mechanism.adds_up
+        self.key_holder = KeyHolderLink(runtime.key_holder)
+        self.only_replays = bool(limits.parties) and _must_end(runtime, lease)
+        if KEY_HOLDER in limits.parties:
             require_key_holder(runtime, lease)
-        self.codec: Codec = MaskedCodec() if masked else plan.codec
-        self.dtype = torch.int32 if masked else torch.float32
+        self.codec, self.dtype = self.mechanism.reader(plan.codec)
         self.blobs = runtime.blobs
         self.skipped = 0
         self.has_warned_of_rounding = False
-        self.running_sum: RunningSum | None = None
-        if masked and masked.running_sum:
-            read_model = Commits(lease.run, self.blobs).get_model
-            self.running_sum = RunningSum(context, read_model, masked.max_value / fixed_point.LEVELS)
+        self.running_sum = (
+            RunningSum(context, Commits(lease.run, self.blobs).get_model) if limits.keeps_shares else None
+        )
+
+    @property
+    def _coordinator(self) -> Coordinator:
+        unit = self.running_sum.unit if self.running_sum else None
+        return Coordinator(self.lease.run, self.context.model, self.key_holder, tuple(sorted(self.plan.members)), unit)
 
     def require_same_members(self) -> None:
         """Raise RunFailed if the sums need the same members, and no mode sees to that. They would expose an owner."""
@@ -116,25 +112,23 @@ class ProtectedRounds:
             message = f"{Reason.JOINT_START.value}, but engine/modes/same_members.py is missing"
             raise RunFailed(message, hint="install Quorate again")
 
-    def protection(self, clients: Collection[str] = ()) -> Protection:
+    def instructions(self, clients: Collection[str] = ()) -> Instructions | None:
         """What a training task tells these clients now."""
-        protection = self.mechanism.protection(self.context.model.server)
-        if self.running_sum is None:
-            return protection
+        told = self.mechanism.instructions(self._coordinator)
+        if not (told and self.running_sum):
+            return told
         in_sum = tuple(client for client in clients if client in self.state.latest)
-        return protection.model_copy(update={"weight_unit": self.running_sum.unit, "in_sum": in_sum})
+        return told.model_copy(update={"weight_unit": self.running_sum.unit, "in_sum": in_sum})
 
     def admit(self, result: ClientResult, task: OpenTask, form: Tensors) -> Tensors | Rejected:
         """What the client has sent, or why it does not count. Raises BlobError, StoreError."""
         if rejected := self._rejection(result, task):
             return rejected
-        client = result.client
-        scale = self._wide_scale
-        form = self.mechanism.sent_form(self._stamped(form), scale)
+        form = self.mechanism.sent_form(self._coordinator, self._stamped(form))
         sent = admit(result, task, self.lease.run, form=form, blobs=self.blobs, codec=self.codec, dtype=self.dtype)
         if isinstance(sent, Rejected) or self.only_replays:
             return sent
-        return self.mechanism.rejection(client, task.task_id, sent, scale) or sent
+        return self.mechanism.rejection(self._coordinator, (result.client, task.task_id, sent)) or sent
 
     def _rejection(self, result: ClientResult, task: OpenTask) -> Rejected | None:
         if self.state.version > task.base == self.state.first_version and self.plan.constants_once:
@@ -152,12 +146,12 @@ class ProtectedRounds:
         group = counted[0].group
         form = update_form(self.plan.method, before.tensors[group], is_first=state.is_first_round)
         before = replace(before, server={name: t for name, t in before.server.items() if not name.startswith(SUM)})
-        self.mechanism.received = 0
+        self.key_holder.received = 0
         self.revealed = ()
         try:
-            if self.mechanism.key_holder and (self.mechanism.client_noise or self._sums_constants):
+            if self.mechanism.opens_once or self._sums_constants:
                 self._unmask_once(counted)
-            with self.lease.keep_alive(len(counted) * size(form) * (2 if self._wide_scale else 1)):
+            with self.lease.keep_alive(len(counted) * size(self.mechanism.sent_form(self._coordinator, form))):
                 step, changed = self._step(counted, read, form)
         except MaskRefused as e:
             self._skip(e.message)
@@ -183,45 +177,24 @@ class ProtectedRounds:
         return form | ({STAMP: torch.zeros(1)} if self.running_sum else {})
 
     @property
-    def _wide_scale(self) -> WideScale | None:
-        masks = self.plan.experiment.secure_aggregation
-        traits = self.plan.method.traits
-        if masks is None or not needs_64_bits(self.plan, self.context.model):
-            return None
-        unit = self.running_sum.unit if self.running_sum else None
-        return WideScale(masks.max_value, traits.incremental, traits.once, unit)
-
-    @property
     def _sums_constants(self) -> bool:
         """Whether the sum of the open round holds the owners' constants."""
-        return self.state.is_first_round and bool(self.plan.method.traits.once or self.plan.constants_once)
+        has_constants = bool(self.plan.method.traits.once or self.plan.constants_once)
+        return self.sums and self.state.is_first_round and has_constants
 
     def _step(
         self, counted: list[Accepted], read: Callable[[Accepted], Tensors], form: Tensors
     ) -> tuple[Tensors, Tensors]:
         """What the method merges, and the server tensors that change. Raises MaskRefused."""
         updates = ((a.client, a.task_id, read(a)) for a in counted)
-        server = self.context.model.server
-        if self.mechanism.privacy:
-            mean, changed = self.mechanism.step(updates, len(counted), form, server)
-            return mean if self.mechanism.is_per_unit else self._discounted(mean, counted), changed
+        bound = self.running_sum.bound(counted) if self.running_sum else len(counted)
+        opened = self.mechanism.open(self._coordinator, Arrivals(updates, len(counted), self._stamped(form), bound))
         if self.running_sum:
-            mean, kept = self.running_sum.add(self._total(updates, self.running_sum.bound(counted), form), counted)
+            server = self.context.model.server
+            mean, kept = self.running_sum.add(opened.step, counted)
             unit = {name: server[name] for name in (UNIT, UNIT_SINCE) if name in server}
             return self._discounted(mean, counted), unit | kept
-        total = self._total(updates, len(counted), form)
-        if self.plan.method.traits.incremental:
-            return total, {}
-        mean = {name: t / len(counted) for name, t in total.items()}
-        if self.budget and (problem := _implausible(self.context, mean)):
-            raise MaskRefused(f"{problem}, so one of the masked updates is not valid")
-        return self._discounted(mean, counted), {}
-
-    def _total(self, updates: Iterable[Sent], bound: float, form: Tensors) -> Tensors:
-        """The unmasked sum, which may be `bound` times an owner's largest value. Raises MaskRefused."""
-        if scale := self._wide_scale:
-            return self.mechanism.wide_total(updates, scale, bound, self._stamped(form))
-        return self.mechanism.total(updates, bound, self._stamped(form))
+        return self._discounted(opened.step, counted) if opened.is_mean else opened.step, opened.server
 
     def _discounted(self, mean: Tensors, counted: list[Accepted]) -> Tensors:
         """Single updates cannot be discounted, so the step gets the mean of their discounts."""
@@ -235,20 +208,13 @@ class ProtectedRounds:
         Steps shrink as a run converges. So a later step is only checked if a running sum rounds it coarsely.
         """
         state = self.state
-        masks = self.plan.experiment.secure_aggregation
-        if masks is None or self.budget or self.has_warned_of_rounding or self._sums_constants:
+        if self.has_warned_of_rounding or self._sums_constants:
             return
         coarseness = self.running_sum.coarseness if self.running_sum else 1.0
         if state.version != state.first_version + self.plan.constants_once and coarseness <= COARSE:
             return
         step = {name: t for name, t in mean.items() if not name.startswith(ONCE)}
-        unit = coarseness * masks.max_value / fixed_point.LEVELS
-        length = sum(t.numel() for t in step.values())
-        if unit * sqrt(length / (12 * count)) > MAX_ROUNDING * norm(step):  # a uniform error has variance unit^2 / 12
-            reason = (
-                f"masked updates are rounded to multiples of {unit:.1g}, which distorts updates as small as these "
-                "(lower secure_aggregation.max_value)"
-            )
+        if reason := self.mechanism.rounding_warning(step, count, coarseness):
             self.context.warn(reason)
             self.has_warned_of_rounding = True
 
@@ -288,11 +254,12 @@ class ProtectedRounds:
 
         A site that adds its own noise also pays for an update that was not counted, but only once per version.
         """
-        traffic: dict[str, object] = {"key_holder_bytes": self.mechanism.received} if self.mechanism.received else {}
+        traffic: dict[str, object] = {"key_holder_bytes": self.key_holder.received} if self.key_holder.received else {}
         if self.budget is None:
             constants: dict[str, object] = {"constants": True} if self._sums_constants else {}
             return traffic | constants | (self.running_sum.facts if self.running_sum else {})
         most = max(map(self.state.ledger.participations, self.state.roster.sites))
         if self.budget.spec.is_per_unit:
             most = max(most, min(self.state.version + 1, self.budget.participations))
-        return traffic | {"privacy": self.budget.spent(most, self.protection().clip).model_dump()}
+        clip = (self.instructions() or Instructions()).clip
+        return traffic | {"privacy": self.budget.spent(most, clip).model_dump()}

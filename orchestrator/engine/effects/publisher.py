@@ -36,7 +36,7 @@ from quorate.schemas.messages import (
     TaskReference,
     UploadTarget,
 )
-from quorate.schemas.privacy import Protection
+from quorate.schemas.privacy import Instructions
 from quorate.schemas.rounds import stretched
 from quorate.schemas.run_records import OpenTask
 
@@ -86,7 +86,7 @@ class Publisher:
         task: OpenTask,
         setting: BlobRef,
         model: BlobRef | None,
-        protection: Protection | None = None,
+        protection: Instructions | None = None,
         *,
         is_last: bool = False,
     ) -> bool:

@@ -15,9 +15,9 @@ from quorate.orchestrator.engine.core.actions import Register
 from quorate.orchestrator.engine.core.descriptions import objection
 from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.engine.effects.events import adapters, late_site_warnings, site_facts
+from quorate.orchestrator.engine.effects.protected_rounds import after_trial
 from quorate.orchestrator.engine.effects.versions import Versions
 from quorate.orchestrator.experiment.label_rules import against_late_site
-from quorate.orchestrator.privacy.mechanism import tried_at_key_holder
 from quorate.orchestrator.storage import keys
 from quorate.schemas.decisions import Joined
 from quorate.schemas.errors import BlobCorrupt, BlobMissing
@@ -69,7 +69,7 @@ class Registration:
         description = received(context.runtime.blobs, context.run, task, answer)
         if isinstance(description, str):
             return description
-        return tried_at_key_holder(description, context.plan.experiment, context.run, context.runtime.key_holder)
+        return after_trial(context, description)
 
     def _objection(self, late: Description) -> str:
         context = self.context

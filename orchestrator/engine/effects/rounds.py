@@ -31,7 +31,7 @@ class RoundEffects(Effects):
         runtime = context.runtime
         self.context = context
         self.state = context.state
-        self.protected = ProtectedRounds(context) if experiment.is_protected else None
+        self.protected = ProtectedRounds(context)
         self.admission = Admission(context, self.protected)
         self.aggregation = Aggregation(context, self.admission, self.protected)
         self.versions = Versions(context, self.admission, self.aggregation, self.protected)
@@ -63,8 +63,7 @@ class RoundEffects(Effects):
         context = self.context
         context.simulator.start_at(commit.began, {client for site in commit.descriptions for client in site.clients})
         yield from self.versions.load(commit, invites_again=invites_again)
-        if self.protected:
-            self.protected.require_same_members()
+        self.protected.require_same_members()
         self.publisher.find_documents()
         context.clock.catch_up(commit.at)
         self.publisher.warn_of_keys(context.journal, commit.version, commit.descriptions)
@@ -79,12 +78,12 @@ class RoundEffects(Effects):
     def _publish(self, task: OpenTask) -> bool:
         state = self.state
         model = None if task.kind == "describe" else state.model_blobs[task.base][task.group]
-        protection = self.protected.protection(task.clients) if self.protected and task.kind != "evaluate" else None
+        instructions = None if task.kind == "evaluate" else self.protected.instructions(task.clients)
         is_last = task.base == state.version and state.has_last_version()
         setting = state.commit.setting
         if is_last and task.kind == "evaluate":
             setting = self.versions.last_setting or setting
-        return self.publisher.send(task, setting, model, protection, is_last=is_last)
+        return self.publisher.send(task, setting, model, instructions, is_last=is_last)
 
     def receive(self, manifest: Manifest, at: float) -> Iterator[Action]:
         """As Effects."""

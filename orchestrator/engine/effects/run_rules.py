@@ -9,6 +9,7 @@ from quorate.orchestrator.simulation.simulator import Simulator
 def rules_of(plan: Plan, run: str, simulator: Simulator, *, is_instant: bool) -> Rules:
     """Return the rules without those parts that need the store: the modes and the earlier models."""
     traits = plan.method.traits
+    budget = plan.protection.budget
     return Rules(
         run=run,
         experiment=plan.experiment,
@@ -16,7 +17,7 @@ def rules_of(plan: Plan, run: str, simulator: Simulator, *, is_instant: bool) ->
         selector=plan.selector,
         simulation=simulator,
         least=plan.least,
-        max_updates=plan.privacy_budget.participations if plan.privacy_budget else None,
+        max_updates=budget.participations if budget else None,
         is_instant=is_instant,
         may_stack=may_stack(plan),
         trains=traits.trains,
@@ -36,7 +37,7 @@ def may_stack(plan: Plan) -> bool:
     The clients must keep no private state, and nothing may need a single update after its version.
     """
     experiment = plan.experiment
-    if experiment.rounds.clients_per_task == 1 or experiment.sites or experiment.is_protected:
+    if experiment.rounds.clients_per_task == 1 or experiment.sites or not plan.mechanism.changes_nothing:
         return False
     keeps_state = not plan.method.sends_plain_updates or not plan.codec.lossless or bool(plan.transforms)
     return not (keeps_state or plan.aggregator.recalls or experiment.rounds.keep_latest)

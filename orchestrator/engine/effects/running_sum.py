@@ -18,12 +18,14 @@ import torch
 
 from quorate.compute.tensors import Tensors, below
 from quorate.learning.method import ONCE, added
-from quorate.learning.privacy.share import REPLACES, STAMP, stamp
 from quorate.orchestrator.engine.core import owners
 from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.protection.masked import masks_of
+from quorate.protection.steps.share import REPLACES, STAMP, stamp
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.messages import BlobRef, ClientResult, Description, Rejected
+from quorate.schemas.privacy import LEVELS
 from quorate.schemas.run_records import Accepted, OpenTask
 
 SUM = "running_sum/"
@@ -43,7 +45,7 @@ OLD_UNIT = Rejected(reason="sum restarted", detail="the running sum has another 
 
 def first_tensors(plan: Plan, descriptions: Collection[Description]) -> Tensors:
     """Return the server tensors of version 0 that set the scale of a running sum."""
-    if not plan.experiment.has_running_sum:
+    if not plan.protection.limits.keeps_shares:
         return {}
     weights = _announced_weights(plan, descriptions)
     return {UNIT: torch.tensor(max(fmean(weights), sum(weights) / MOST_UNITS))}
@@ -65,14 +67,13 @@ def warnings(plan: Plan, descriptions: Iterable[Description]) -> Iterator[str]:
 
 @dataclass(eq=False)
 class RunningSum:
-    """step: what a masked 1 stands for. facts: of the last version, for the journal and the audit.
+    """facts: of the last version, for the journal and the audit.
 
     coarseness: the unit of the last version, divided by the mean weight of its shares. shares: those that it has left.
     """
 
     context: Context
     read_model: Callable[[BlobRef], Tensors]
-    step: float
     facts: dict[str, object] = field(default_factory=dict)
     coarseness: float = 1.0
     shares: dict[str, Accepted] | None = None
@@ -80,6 +81,7 @@ class RunningSum:
     def __post_init__(self) -> None:
         self.plan = self.context.plan
         self.state = self.context.state
+        self.step = masks_of(self.plan.experiment).max_value / LEVELS  # what a masked 1 stands for
 
     @property
     def unit(self) -> float:

@@ -16,20 +16,20 @@ from quorate.orchestrator.engine.core.start import Describe, Init, Stage, start_
 from quorate.orchestrator.engine.core.state import ATTEMPTS
 from quorate.orchestrator.engine.effects import awaited_clients, encoding, first_version
 from quorate.orchestrator.engine.effects.context import Context, Effects
+from quorate.orchestrator.engine.effects.protected_rounds import after_trial
 from quorate.orchestrator.engine.effects.publisher import OUTPUTS, Publisher
 from quorate.orchestrator.engine.effects.registration import read_description
 from quorate.orchestrator.experiment.outside_plugins import plugin_code
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import too_few_owners
-from quorate.orchestrator.privacy import key_holder_client
-from quorate.orchestrator.privacy.mechanism import tried_at_key_holder
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import put_once
+from quorate.protection.steps.masked_sum import KeyHolderLink
 from quorate.schemas.base import canonical
 from quorate.schemas.decisions import Sent
 from quorate.schemas.errors import BlobCorrupt, BlobExists, BlobMissing, RunFailed
 from quorate.schemas.messages import BlobRef, Description, Kind, Manifest, TaskFailure
-from quorate.schemas.privacy import Protection
+from quorate.schemas.privacy import Instructions
 from quorate.schemas.run_records import Commit, OpenTask
 
 SLOWER_S = 10.0
@@ -125,7 +125,7 @@ class Startup(Effects):
         yield facts.Described(tuple(checked.fitting), checked.refused)
         self.missing = tuple(map(self._as_invitation, [*self.state.open.values(), *self.state.expired.values()]))
         clients = start.active_clients(self.state, checked.fitting)
-        if clients < self.state.rules.experiment.fewest_at_start:
+        if clients < self.state.rules.limits.fewest_at_start:
             self._require_fewer_owners(checked, clients)
         for site, reason in checked.refused.items():
             yield facts.Refused(site, reason, self.clock.now())
@@ -274,16 +274,17 @@ class Startup(Effects):
     def _send(self, send: Send) -> Iterator[Action]:
         setting = self.start.setting
         assert setting is not None, "only a stage has tasks"
-        sent = tuple(task.task_id for task in send.tasks if self.publisher.send(task, setting, None, self._protection))
+        sent = tuple(
+            task.task_id for task in send.tasks if self.publisher.send(task, setting, None, self._introduction)
+        )
         yield Sent(version=0, task_ids=sent)
 
     @cached_property
-    def _protection(self) -> Protection | None:
-        """Tells sites the key holder, so that they can refuse it before they describe their data."""
-        experiment = self.context.plan.experiment
-        if not (experiment.sites and experiment.secure_aggregation):
-            return None
-        return Protection(public_key=key_holder_client.connect(self.context.runtime.key_holder).public_key())
+    def _introduction(self) -> Instructions | None:
+        """What the protection tells sites before they describe their data."""
+        plan = self.context.plan
+        link = KeyHolderLink(self.context.runtime.key_holder)
+        return plan.protection.introduction(link) if plan.experiment.sites else None
 
     def receive(self, manifest: Manifest, at: float) -> Iterator[Action]:
         """As Effects. An answer counts only if it has the expected output, under a key that was granted."""
@@ -298,12 +299,8 @@ class Startup(Effects):
 
     def _read(self, task: OpenTask, manifest: Manifest) -> Description | str:
         """The description in the answer of a site, or why it cannot take part."""
-        runtime = self.context.runtime
-        experiment = self.context.plan.experiment
-        description = read_description(runtime.blobs, task, manifest.outputs["description"])
-        if isinstance(description, str):
-            return description
-        return tried_at_key_holder(description, experiment, self.run, runtime.key_holder)
+        description = read_description(self.context.runtime.blobs, task, manifest.outputs["description"])
+        return description if isinstance(description, str) else after_trial(self.context, description)
 
     def fail(self, task: OpenTask, failure: TaskFailure, at: float) -> Iterator[Action]:
         """As Effects."""

@@ -14,7 +14,7 @@ from quorate.orchestrator.engine.core.facts import Fact
 from quorate.orchestrator.engine.effects.admission import Admission
 from quorate.orchestrator.engine.effects.aggregation import Aggregation
 from quorate.orchestrator.engine.effects.context import Context
-from quorate.orchestrator.engine.effects.increments import needs_64_bits, warn_of_unheard
+from quorate.orchestrator.engine.effects.increments import warn_of_unheard
 from quorate.orchestrator.engine.effects.protected_rounds import ProtectedRounds
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import temporary
@@ -24,6 +24,7 @@ from quorate.schemas.decisions import Closed
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ALL, BlobRef
 from quorate.schemas.migrations import private_solvers, sums
+from quorate.schemas.privacy import WIDTH
 from quorate.schemas.run_records import Accepted, Commit
 
 ServerBlobs = tuple[BlobRef | None, BlobRef | None]
@@ -57,10 +58,10 @@ class Versions:
         """What a stored run would need for its next version, and we no longer have; else empty."""
         model = self.context.model
         solver = private_solvers.deleted_behaviour(model.tensors.get(ALL, {}))
-        if solver or not self.plan.experiment.is_protected:
+        if solver or self.plan.mechanism.changes_nothing:
             return solver
         setting = Setting.model_validate_json(self.commits.blobs.get(commit.setting))
-        is_wide = needs_64_bits(self.plan, model)
+        is_wide = WIDTH in self.plan.mechanism.version_marks(model)
         return sums.deleted_behaviour(
             commit, setting, model.server, has_constants=self.plan.constants_once, has_wide_numbers=is_wide
         )

@@ -47,7 +47,7 @@ class EarlyStart(Mode):
 
     def after(self, state: RunState, action: Action) -> Actions:
         """Plan the restart of a run that begins without some sites."""
-        if not (isinstance(action, Encoded) and state.rules.experiment.may_restart):
+        if not (isinstance(action, Encoded) and state.rules.limits.may_restart):
             return ()
         late = tuple(sorted({*action.deferred, *start_of(state).absent}))
         return [RestartPlanned(Restart(sites=late, server=action.server))] if late else ()

@@ -13,7 +13,6 @@ from quorate.discovery.show.private_run import PrivateRun
 from quorate.discovery.show.public_folder import public_text
 from quorate.infra.formats.yaml_files import Document
 from quorate.models._recommended import SIGLIP
-from quorate.orchestrator.experiment.best_settings import MASKS_FROM
 from quorate.orchestrator.experiment.capacity import too_large_to_unmask
 from quorate.orchestrator.experiment.estimate import SIGLIP_TOWER, Shapes, Tower
 from quorate.orchestrator.experiment.loader import parse_experiment, plan
@@ -22,6 +21,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import DEFAULT_METHODS, Objective
 from quorate.schemas.policy import Policy
+from quorate.schemas.privacy import MASKS_FROM
 
 TOO_LARGE = "with {} classes, masked updates would be too large for the key holder"
 FEWER_CANDIDATES = ("{priors: [0.5]}", "{priors: [0.5], penalties: [0.03], whitened_penalties: []}")

@@ -99,6 +99,7 @@ class FedClip(LocalMethod):
         adapter="gate", has_narrow_gate=True, zero_shot_share=0.75, gains_by_restart=True, needs_text=True
     )
     traits = Traits(objectives=OBJECTIVES, standardised=True, noisy_steps=True)
+    _has_known_steps = True
 
     class Params(AutoSteps):
         """A preset, and changes to it.

@@ -1,1 +1,1 @@
-"""The arithmetic of clipping, noise and masks, which owners and the orchestrator share."""
+"""What methods need to train under noise: clipped gradients, noisy sums, and the `routes` that they may take."""

@@ -13,7 +13,6 @@ import torch
 from quorate.compute.tensors import norm
 from quorate.learning.local import Fit
 from quorate.learning.privacy.image_gradients import ImageGradients
-from quorate.learning.privacy.last_bits import FLOAT32
 from quorate.learning.privacy.noisy_gradient import scales_and_gain
 from quorate.learning.privacy.sum_lengths import SIGMAS
 from quorate.learning.privacy.task_noise import COUNT_SHARE, prior
@@ -33,7 +32,9 @@ def longest_step(fit: Fit, standardiser: Standardiser, *, tasks: int, owners: in
     gradients = ImageGradients(fit.module, blank)
     _, gain = scales_and_gain(gradients, blank, standardiser.made_up)
     numbers = sum(p.numel() for p in gradients.parameters.values())
-    rounding = FLOAT32 * fit.recipe.epochs * norm(fit.module.state_dict()) + grain * sqrt(numbers)
+    rounding = torch.finfo(torch.float32).eps * fit.recipe.epochs * norm(fit.module.state_dict()) + grain * sqrt(
+        numbers
+    )
     return MARGIN * NOISY_DISTANCE / gain * _longest_mean(numbers, tasks, owners) + rounding
 
 

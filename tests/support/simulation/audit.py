@@ -3,9 +3,9 @@
 from collections import Counter, defaultdict
 from typing import NamedTuple
 
-from quorate.learning.privacy.share import stamp
 from quorate.orchestrator.engine.core import actions, facts
 from quorate.orchestrator.engine.core.actions import Wait, WaitCause
+from quorate.protection.steps.share import stamp
 from quorate.schemas.decisions import Asked, Closed, DecisionHeader, Paused, Postponed, Refined, Resent
 from quorate.schemas.run_records import home
 

@@ -1,11 +1,11 @@
 """Made-up effects of the rounds. They follow `effects.rounds`, `admission`, `refinement` and `versions`."""
 
-from quorate.learning.privacy.share import REPLACES
 from quorate.orchestrator.engine.core import admission, facts, owners
 from quorate.orchestrator.engine.core.actions import Admit, CheckRefinement, Register, Send
 from quorate.orchestrator.engine.effects.context import Effects
 from quorate.orchestrator.engine.effects.running_sum import RESTARTED
 from quorate.orchestrator.engine.effects.versions import Versions
+from quorate.protection.steps.share import REPLACES
 from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Closed, Joined, Refined, Sent
 from quorate.schemas.messages import Rejected, TaskFailure

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import torch
 
-from quorate.learning.privacy.share import STAMP
 from quorate.orchestrator.engine.effects.running_sum import UNIT, RunningSum
+from quorate.protection.steps.share import STAMP
 from tests.support.simulation.audit import origin
 
 FIRST = {UNIT: torch.tensor(1.0)}

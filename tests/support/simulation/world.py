@@ -6,7 +6,7 @@ from math import inf
 
 from quorate.infra.state_store.state import claim_name
 from quorate.infra.state_store.stream import Entry
-from quorate.learning.privacy.share import REPLACES
+from quorate.protection.steps.share import REPLACES
 from quorate.schemas.causes import Cause
 from quorate.schemas.messages import BlobRef, ClientResult, Manifest, TaskFailure
 from quorate.workers.execution.site import CLAIM_S

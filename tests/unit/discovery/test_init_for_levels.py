@@ -8,7 +8,7 @@ import yaml
 from quorate.api import site_checks
 from quorate.api.findings import Findings
 from quorate.cli import _init_for_sites
-from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
+from quorate.orchestrator.experiment.earlier_privacy import privacy_warnings
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.site_terms import SiteTerms
 from quorate.workers.governance import refusals

@@ -8,7 +8,7 @@ from quorate import ConfigError
 from quorate.cli import _init_for_sites
 from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.orchestrator.experiment.fold_rules import against_auto
-from quorate.orchestrator.privacy.key_holder_client import invited_limit
+from quorate.protection.key_holder_client import invited_limit
 from tests.support.joined_sites import REDIS, join, keys, written
 from tests.support.product import plan, read_experiment
 from tests.support.site_federation import command

@@ -13,7 +13,7 @@ from quorate.infra.queues.bus import LONGEST_CAUSE, TaskFailed
 from quorate.infra.queues.celery_request import Request
 from quorate.infra.sites.events import SiteEvent, read_event
 from quorate.infra.sites.monitor import Monitor
-from quorate.orchestrator.privacy.key_holder_events import KeyHolderEvents
+from quorate.protection.key_holder_events import KeyHolderEvents
 from quorate.schemas.errors import ApprovalPending, BlobMissing, GrantRefused, Refused, StillEncoding
 from quorate.schemas.messages import to_loop
 from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms

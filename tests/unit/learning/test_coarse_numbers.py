@@ -1,28 +1,26 @@
 """On every path to masked integers, the guard hides the pattern of coarse numbers, and changes nothing else."""
 
-from dataclasses import replace
-
 import numpy as np
 import pytest
 import torch
 
 from quorate.learning.method import ONCE
-from quorate.learning.privacy import last_bits
-from quorate.learning.privacy.share import Share
-from quorate.schemas.privacy import Protection
-from quorate.workers.privacy.protected_update import Protect
+from quorate.plugin import Update
+from quorate.protection.mechanism import Outgoing
+from quorate.protection.steps import coarse_plugins, last_bits
+from quorate.schemas.privacy import Instructions
 from tests.support.last_bits import integers_of, masked_tensors, patterned, unguarded_tensors
-from tests.support.product import Task, generator
-from tests.support.protected_round import BLOB
+from tests.support.product import generator
+from tests.support.protected_round import job_with, mechanism_for
 from tests.support.toys import experiment
 
 NAME, STEP = ONCE + "x", 2.0**-37
 PATHS = {
     "64 bits": {},
     "64 bits, incremental": {"incremental": True},
-    "64 bits, running sum": {"share": Share(0, 1.5, replaces=False)},
+    "64 bits, running sum": {"weight_unit": 2.0},
     "32 bits": {"name": "x"},
-    "32 bits, running sum": {"name": "x", "share": Share(0, 1.5, replaces=False)},
+    "32 bits, running sum": {"name": "x", "weight_unit": 2.0},
     "privacy": {"name": "x", "privacy": {"epsilon": 3, "unit": "client"}, "clip": 128.0},
 }
 
@@ -31,16 +29,13 @@ def normal(*shape, seed=0):
     return torch.randn(shape, dtype=torch.float64, generator=generator(seed))
 
 
-def protect_for(name=NAME, incremental=False, share=None, privacy=None, **protection):
-    """The transform, and the name of a tensor that takes this path."""
-    asked = experiment(
-        sites=("a", "b", "c"), secure_aggregation=True, privacy=privacy, rounds={"quorum": 3, "floor": 3}
-    )
-    task = Task(
-        run="r", task_id="t", kind="train", base=0, deadline_s=1, seed=0, setting=BLOB,
-        protection=Protection(**protection),
-    )  # fmt: skip
-    return Protect(asked, task, "a", incremental=incremental, once=(NAME,), share=share), name
+def on_its_way(tensor, name=NAME, incremental=False, privacy=None, **told):
+    """The mechanism, the task and the update with which a tensor of this name takes a path."""
+    masks = {"running_sum": "weight_unit" in told}
+    rounds = {"quorum": 3, "floor": 3}
+    asked = experiment(sites=("a", "b", "c"), secure_aggregation=masks, privacy=privacy, rounds=rounds)
+    mechanism = mechanism_for(asked, incremental=incremental, once=(NAME,))
+    return mechanism, job_with(Instructions(**told)), Outgoing("a", Update({name: tensor}, 3.0), 1)
 
 
 def filled(tensor, owner="a", **others):
@@ -49,11 +44,12 @@ def filled(tensor, owner="a", **others):
 
 
 @pytest.mark.parametrize("path", PATHS)
-def test_coarse_numbers_leave_no_pattern_on_any_path(path):
-    protect, name = protect_for(**PATHS[path])
-    update, named = {name: normal(9000).bfloat16().double()}, []
-    assert patterned(unguarded_tensors(protect, update, {})) == {name}
-    assert not patterned(masked_tensors(replace(protect, on_coarse=named.extend), update, {}))
+def test_coarse_numbers_leave_no_pattern_on_any_path(path, monkeypatch):
+    named = []
+    monkeypatch.setattr(coarse_plugins, "warn", lambda run, asked, tensors: named.extend(tensors))
+    way, name = on_its_way(normal(9000).bfloat16().double(), **PATHS[path]), PATHS[path].get("name", NAME)
+    assert patterned(unguarded_tensors(*way)) == {name}
+    assert not patterned(masked_tensors(*way))
     assert named == [name]
 
 
@@ -71,9 +67,8 @@ COARSE = {
 @pytest.mark.parametrize("kind", COARSE)
 def test_values_show_how_coarse_a_tensor_is_and_it_moves_little(kind):
     tensor, precision = COARSE[kind]
-    protect, name = protect_for()
-    assert patterned(unguarded_tensors(protect, {name: tensor}, {}))
-    assert not patterned(masked_tensors(protect, {name: tensor}, {}))
+    assert patterned(unguarded_tensors(*on_its_way(tensor)))
+    assert not patterned(masked_tensors(*on_its_way(tensor)))
     result, coarse = filled(tensor)
     assert coarse == ["x"] and (result - tensor).abs().max() <= 16 * precision
 
@@ -110,7 +105,7 @@ def test_the_bits_repeat_and_depend_on_the_owner_and_its_whole_update():
 
 
 def test_a_private_update_keeps_the_bound_on_its_norm():
-    protect, name = protect_for(name="x", privacy={"epsilon": 3, "unit": "client"}, clip=1.0)
     for seed in range(20):
         tensor = torch.nn.functional.normalize(normal(200, seed=seed), dim=0).bfloat16()
-        assert 0.99 < np.linalg.norm(integers_of(protect, {name: tensor}, {}) * protect.step(None, name)) <= 1
+        mechanism, job, outgoing = on_its_way(tensor, name="x", privacy={"epsilon": 3, "unit": "client"}, clip=1.0)
+        assert 0.99 < np.linalg.norm(integers_of(mechanism, job, outgoing) * mechanism.step(job.instructions)) <= 1

@@ -9,9 +9,10 @@ from torch.nn import functional
 from quorate.learning.method import SOLVER
 from quorate.learning.objectives import log_odds
 from quorate.learning.opening import load_method, with_opening
+from quorate.learning.privacy.routes import adds_own_noise
 from quorate.learning.standardised import OF_EMBEDDING, variance_of
 from quorate.plugin import Choice, Examples, Method, Setting, Tensors
-from quorate.workers.privacy.noisy_training import with_noise
+from quorate.protection.steps.noisy_training import with_noise
 from tests.support.noisy_steps import seeded_noise
 from tests.support.product import ALL, accuracy, load
 from tests.support.toys import client, setting, written
@@ -93,5 +94,5 @@ def test_exact_steps_go_on_from_an_aimed_gate_without_spoiling_it() -> None:
 
 def test_the_exact_opening_never_counts_as_noisy() -> None:
     method, of = private("fedavg")
-    assert method.adds_own_noise(of.experiment)
-    assert not with_opening(method.unwrapped).adds_own_noise(of.experiment)
+    assert adds_own_noise(method, of.experiment)
+    assert not adds_own_noise(with_opening(method.unwrapped), of.experiment)

@@ -1,7 +1,6 @@
 """The parts of a noisy local step: clipped sums, the task's budget, and the gradients of single images."""
 
 import math
-from dataclasses import replace
 
 import pytest
 import torch
@@ -12,13 +11,12 @@ from quorate.compute.tensors import flatten, norm
 from quorate.learning import objectives
 from quorate.learning.adapters.gate import AttentionGate
 from quorate.learning.adapters.linear import LinearHead
-from quorate.learning.methods.fedavg import FedAvg
 from quorate.learning.penalties import Proximal
 from quorate.learning.privacy.image_gradients import ImageGradients
 from quorate.learning.privacy.task_noise import COUNT_SHARE, Noise
 from quorate.learning.privacy.unit_sums import unit_sums
 from quorate.learning.training import fit, image_loss
-from quorate.plugin import Choice, Examples, Recipe, Traits
+from quorate.plugin import Choice, Examples, Recipe
 from quorate.schemas.errors import Refused
 from tests.support.noisy_steps import labelled, releases, seeded_noise
 from tests.support.product import accuracy, load
@@ -148,17 +146,6 @@ def test_a_step_on_a_part_of_the_examples_is_refused() -> None:
     part = Examples(torch.zeros(2, of.dim), torch.zeros(2).long())
     with pytest.raises(ValueError, match="all training examples"):
         fit(LinearHead(of.texts, 1), part, Recipe(), torch.Generator(), noise=Noise.of_task(1, torch.arange(3)))
-
-
-def test_a_subclass_has_noisy_steps_only_if_it_says_so() -> None:
-    class Silent(FedAvg):
-        def train(self, client):
-            return replace(super().train(client), weight=len(client.train))
-
-    class Stated(Silent):
-        traits = Traits(noisy_steps=True)
-
-    assert [kind(FedAvg.Params()).traits.noisy_steps for kind in (FedAvg, Silent, Stated)] == [True, False, True]
 
 
 @pytest.mark.parametrize("adapter", ["prompt", "lora", "tower"])

@@ -7,7 +7,7 @@ from quorate.compute.tensors import norm
 from quorate.learning.method import with_limits
 from quorate.learning.opening import load_method
 from quorate.plugin import Examples, State, Tensors
-from quorate.workers.privacy.noisy_training import with_noise
+from quorate.protection.steps.noisy_training import with_noise
 from tests.support.hospitals import BACKBONE
 from tests.support.noisy_steps import labelled
 from tests.support.product import ALL

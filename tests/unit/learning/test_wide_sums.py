@@ -8,17 +8,17 @@ import torch
 
 from quorate import CodecError
 from quorate.learning.method import ONCE
-from quorate.learning.privacy import masks
-from quorate.learning.privacy.share import Share
-from quorate.learning.privacy.wide import WideScale
-from quorate.orchestrator.privacy.key_holder_client import connect
-from quorate.orchestrator.privacy.key_holder_server import answer
-from quorate.orchestrator.privacy.masked_sum import unmasked_sum
+from quorate.plugin import Update
+from quorate.protection.key_holder_client import connect
+from quorate.protection.key_holder_server import answer
+from quorate.protection.mechanism import Outgoing
+from quorate.protection.steps import masks
+from quorate.protection.steps.masked_sum import MASKED, unmasked_sum
+from quorate.protection.steps.wide import WideScale
 from quorate.schemas.errors import MaskRefused
-from quorate.schemas.privacy import MAX_SUMMANDS, MaskRequest, Protection, SealedSeed, Terms
-from quorate.workers.privacy.protected_update import MASKED, Protect, mask_terms
-from tests.support.product import KeyHolder, Task, generator
-from tests.support.protected_round import BLOB
+from quorate.schemas.privacy import MAX_SUMMANDS, Instructions, MaskRequest, SealedSeed, Terms
+from tests.support.product import KeyHolder, generator
+from tests.support.protected_round import job_with, mechanism_for
 from tests.support.toys import experiment
 
 SUMS, MEANS = WideScale(8.0, incremental=True, once=("gram",)), WideScale(8.0)
@@ -32,23 +32,21 @@ def holder(tmp_path):
 
 
 def masked(scale):
-    return experiment(
-        sites=("a", "b", "c"), secure_aggregation={"max_value": scale.max_value}, rounds={"quorum": 3, "floor": 3}
-    )
+    masks = {"max_value": scale.max_value, "running_sum": bool(scale.weight_unit)}
+    asked = experiment(sites=("a", "b", "c"), secure_aggregation=masks, rounds={"quorum": 3, "floor": 3})
+    return mechanism_for(asked, incremental=scale.incremental, once=scale.once)
 
 
 def send(holder, client, update, scale):
-    protection = Protection(public_key=holder.public_key(), weight_unit=scale.weight_unit)
-    task = Task(run="r", task_id="t", kind="train", base=0, deadline_s=1, seed=0, setting=BLOB, protection=protection)
-    share = Share(0, 1.0, replaces=False) if scale.weight_unit else None
-    protect = Protect(masked(scale), task, client, incremental=scale.incremental, once=scale.once, share=share)
-    return client, "t", protect.on_client(update, {}, generator(0))[0]
+    job = job_with(Instructions(public_key=holder.public_key(), weight_unit=scale.weight_unit))
+    outgoing = Outgoing(client, Update(update, scale.weight_unit or 1.0), 1)
+    return client, "t", masked(scale).protect(job, outgoing).tensors
 
 
 def unmasked(holder, updates, scale):
     """All that the coordinator learns of these updates."""
     sent = [send(holder, f"c{n}", update, scale) for n, update in enumerate(updates)]
-    terms = mask_terms(masked(scale), "r", len(sent[0][2][MASKED]), scale)
+    terms = masked(scale).scaled_terms("r", len(sent[0][2][MASKED]), (), scale)
     return unmasked_sum(sent, terms, holder)
 
 
@@ -137,7 +135,7 @@ def test_integers_that_are_no_sum_are_refused():
 def test_the_key_holder_adds_only_updates_of_one_scale(holder, other):
     scales = {"a": SHARES, "b": SHARES, "c": SHARES, "d": other}
     sent = [send(holder, client, {MOMENTS: torch.ones(3)}, scale) for client, scale in scales.items()]
-    terms = mask_terms(masked(SHARES), "r", len(sent[0][2][MASKED]), SHARES)
+    terms = masked(SHARES).scaled_terms("r", len(sent[0][2][MASKED]), (), SHARES)
     with pytest.raises(MaskRefused, match="seed of d was not sealed for"):
         unmasked_sum(sent, terms, holder)
 
@@ -161,5 +159,5 @@ def test_the_key_holder_answers_for_a_seed_at_one_width(holder, widths):
 
 
 def test_the_terms_and_questions_of_32_bits_keep_the_form_that_stored_seeds_and_answers_hash():
-    assert mask_terms(masked(MEANS), "r", 4).model_dump().keys() == {"run", "length", "threshold"}
-    assert Protection().model_dump().keys() == {"clip", "noise_multiplier", "public_key"}
+    assert masked(MEANS).terms("r", 4, ()).model_dump().keys() == {"run", "length", "threshold"}
+    assert Instructions().model_dump().keys() == {"clip", "noise_multiplier", "public_key"}

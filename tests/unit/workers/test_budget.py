@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from quorate.learning.privacy.accounting import cost_of, epsilon_of
+from quorate.protection.accounting import cost_of, epsilon_of
 from quorate.schemas.errors import ApprovalPending
 from quorate.schemas.site_records import SentRecord
 from quorate.workers.governance import budget

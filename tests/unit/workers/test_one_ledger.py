@@ -11,7 +11,7 @@ import pytest
 
 from quorate import ConfigError
 from quorate.infra.state_store.state import claim_name
-from quorate.learning.privacy.accounting import cost_of
+from quorate.protection.accounting import cost_of
 from quorate.schemas.errors import LedgerOutOfDate
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.site_records import SentRecord, Tally

@@ -13,7 +13,7 @@ from quorate.learning.pipeline import Label, write_update
 from quorate.plugin import Choice
 from quorate.schemas.errors import Refused
 from quorate.schemas.policy import Policy
-from quorate.schemas.privacy import Protection
+from quorate.schemas.privacy import Instructions
 from quorate.schemas.scores.class_scores import LabelCounts, Predictions
 from quorate.schemas.scores.histograms import Histogram
 from quorate.workers.execution.resources import Resources
@@ -111,7 +111,7 @@ def test_a_site_never_refines_a_model_because_that_reads_any_folder(tmp_path):
 )
 def test_an_enrolled_site_does_not_describe_its_data_to_a_run_that_it_cannot_train_for(tmp_path, key, tokens, reason):
     bench = bench_of(tmp_path, {"key_holder": ENROLLED | {"tokens": tokens}}, **MASKED, **THREE)
-    failed = bench.fail(task_of(bench, "describe").model_copy(update={"protection": Protection(public_key=key)}))
+    failed = bench.fail(task_of(bench, "describe").model_copy(update={"protection": Instructions(public_key=key)}))
     assert failed.refused and reason in failed.message and not list(bench.office.blobs.keys("t-"))
 
 

@@ -31,8 +31,8 @@ def ask(state: RunState, asked: Asked) -> Iterator[JournalEntry]:
         if task.kind == "encode":
             _forget_wish_to_encode(state, task.site)
     send_next(state, *(task.task_id for task in asked.tasks))
-    if any(task.kind == "evaluate" for task in asked.tasks) and not state.rules.experiment.privacy:
-        _nominate(state)  # a privacy budget does not cover the choice of the best version
+    if any(task.kind == "evaluate" for task in asked.tasks) and state.rules.limits.ranks_versions:
+        _nominate(state)
     for task in asked.tasks if is_training else ():
         size = state.model_blobs[task.base][task.group].size
         for client in task.clients:

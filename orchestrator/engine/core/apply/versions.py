@@ -111,7 +111,7 @@ def _keep_latest(state: RunState, merged: facts.Merged, counted: list[Accepted])
 
     A slow client keeps its stand-in while it works. One that is seldom asked loses it, unless others learn from it.
     """
-    if state.rules.experiment.has_running_sum:
+    if state.rules.limits.keeps_shares:
         state.latest = dict(state.latest if merged.shares is None else merged.shares)
         return {}
     stand_ins = [update.client for update in owners.stand_ins(state, counted)]

@@ -20,7 +20,7 @@ def decide(state: RunState, now: float) -> Step:
             actions = course.end_if_outdated(state) or _overdue(state) or react(state, now)
             return actions or attendance.resume(state, now)
         case Phase.ROUNDS:
-            step = react(state, now) or removal.without_key_holder(state, now) or _overdue(state) or _go_on(state, now)
+            step = react(state, now) or removal.without_party(state, now) or _overdue(state) or _go_on(state, now)
             if not isinstance(step, Wait):
                 return step
             return removal.in_rounds(state, step, now) or course.wake_for_modes(state, step, now)

@@ -66,14 +66,13 @@ def _is_due(state: RunState) -> bool:
 
 def _wanted_tasks(state: RunState, now: float) -> list[OpenTask]:
     """Slow sites skip the versions in between, unless any version may be the last."""
-    experiment = state.rules.experiment
+    limits = state.rules.limits
     wanted = evaluation_tasks(state, now)
     is_between = state.version and not state.has_last_version()
-    if is_between and not experiment.may_end_anywhere:
+    if is_between and not limits.may_end_anywhere:
         slow = slow_sites(state)
         return [task for task in wanted if task.site not in slow]
-    last_differs = experiment.evaluate.noisy_scores or not experiment.may_end_anywhere
-    if state.stop and state.versions_left > 0 and last_differs:
+    if state.stop and state.versions_left > 0 and limits.scores_last_anew:
         # The version may have been evaluated already, but without what only the last evaluation measures.
         return [task.model_copy(update={"task_id": f"{task.task_id}.last"}) for task in wanted]
     return wanted
@@ -121,7 +120,7 @@ def _with_models_to_compare(state: RunState, task: OpenTask) -> OpenTask:
     inputs = _earlier_models(state, task.group) if state.version else {}
     lenders: list[str] = []
     is_compared = experiment.evaluate.alone or experiment.evaluate.personal
-    if task.site and is_compared and not experiment.is_protected:
+    if task.site and is_compared and state.rules.limits.lends_models:
         if not state.own_models.keys().isdisjoint(task.clients):  # only a site that has sent a model gets others
             others = [client for client in state.own_models if state.group_of(client) == task.group]
             inputs |= {f"{_OWN_MODEL}/{other}": state.own_models[other] for other in _sample(others, experiment.seed)}

@@ -10,7 +10,6 @@ from quorate.orchestrator.engine.core.actions import Actions, Fail, Wait, WaitCa
 from quorate.orchestrator.engine.core.decide import course
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.schemas.causes import Stop
-from quorate.schemas.waiting import KEY_HOLDER
 
 
 def in_rounds(state: RunState, wait: Wait, now: float) -> Actions:
@@ -20,17 +19,17 @@ def in_rounds(state: RunState, wait: Wait, now: float) -> Actions:
     return _end(state, _needed_in_rounds(state, wait, now), now)
 
 
-def without_key_holder(state: RunState, now: float) -> Actions:
-    """Return how a masked run ends if its key holder is removed. Only its last scores need none."""
-    is_needed = KEY_HOLDER in state.removed and not state.has_last_version()
-    return _end(state, {KEY_HOLDER}, now) if is_needed else ()
+def without_party(state: RunState, now: float) -> Actions:
+    """Return how a run ends if a party that it needs is removed, such as a key holder. Its last scores need none."""
+    needed = state.removed & state.rules.limits.parties
+    return _end(state, needed, now) if needed and not state.has_last_version() else ()
 
 
 def at_start(state: RunState, now: float) -> Actions:
     """Return the failure of a start that needs a removed site. The run has no model to end with."""
     if not state.removed:
         return ()
-    return _end(state, state.removed & {KEY_HOLDER} or _needed_at_start(state, now), now)
+    return _end(state, state.removed & state.rules.limits.parties or _needed_at_start(state, now), now)
 
 
 def _needed_in_rounds(state: RunState, wait: Wait, now: float) -> Set[str]:

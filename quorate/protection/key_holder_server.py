@@ -9,7 +9,7 @@ import structlog
 from pydantic import ValidationError
 
 from quorate.infra.disk.files import os_errors
-from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.protection.key_holder import KeyHolder
 from quorate.schemas.errors import MaskRefused, ProtocolMismatch, SettingsError, StoreError
 from quorate.schemas.privacy import MaskRequest
 from quorate.schemas.protocol import Speaker, require_same

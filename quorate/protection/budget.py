@@ -8,7 +8,7 @@ from bisect import bisect_right
 from dataclasses import dataclass
 from math import ceil, sqrt
 
-from quorate.learning.privacy.accounting import cost_of, epsilon, epsilon_of, least_noise
+from quorate.protection.accounting import cost_of, epsilon, epsilon_of, least_noise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.privacy import Privacy, PrivacySpent
 

@@ -1,4 +1,4 @@
-"""Trains an owner with a method that has the trait `noisy_steps`, so that its update is private by itself.
+"""Trains an owner by noisy steps, so that its update is private by itself.
 
 A site records the update and its private state before anything leaves. A task that comes again gets that record, and
 draws no noise. Codecs, transforms and masks come afterwards, and cannot add to what the update reveals.
@@ -11,14 +11,12 @@ from typing import Self
 
 import torch
 
-from quorate.compute.tensors import Tensors, below, cloned, is_finite, on_device, prefixed
+from quorate.compute.tensors import Tensors, below, cloned, on_device, prefixed
 from quorate.learning.method import Client, Method, Update
-from quorate.learning.privacy import masks
 from quorate.learning.privacy.task_noise import Noise
-from quorate.schemas.errors import CodecError
+from quorate.protection.mechanism import Answers
+from quorate.protection.steps import masks
 from quorate.schemas.messages import Task
-from quorate.workers.privacy.answers import Answers
-from quorate.workers.privacy.protected_update import Protect
 
 SENT, KEPT, WEIGHT, SEED = "sent/", "kept/", "weight", "seed"
 
@@ -66,19 +64,3 @@ def _record(update: Update) -> Tensors:
     tensors = on_device(prefixed(SENT, update.tensors) | prefixed(KEPT, update.private), torch.device("cpu"))
     seed = torch.tensor(list(secrets.token_bytes(masks.SEED_BYTES)), dtype=torch.uint8)
     return cloned(tensors) | {WEIGHT: torch.tensor([update.weight], dtype=torch.float64), SEED: seed}
-
-
-@dataclass(frozen=True)
-class Mask(Protect):
-    """Masks a noisy update. Its experiment has no `privacy`, because the update needs no more noise.
-
-    A repeated answer has the same mask, so that the ledger knows it.
-    """
-
-    seed: bytes = b""
-
-    def on_client(self, tensors: Tensors, kept: Tensors, generator: torch.Generator) -> tuple[Tensors, Tensors]:
-        """The masked tensors. Raises CodecError."""
-        if not all(map(is_finite, tensors.values())):
-            raise CodecError("the update is not finite", hint="lower the method's lr")
-        return self._masked(self._quantised(self._summand(tensors, kept)[0]), self.seed), {}

@@ -13,7 +13,7 @@ import numpy as np
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from quorate.infra.disk.files import store_errors
-from quorate.learning.privacy import masks
+from quorate.protection.steps import masks
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import MaskRefused, StoreError
 from quorate.schemas.privacy import MAX_SUMMANDS, Bits, MaskRequest

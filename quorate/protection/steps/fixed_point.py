@@ -4,10 +4,9 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-Words = NDArray[np.int32]
+from quorate.schemas.privacy import LEVELS
 
-LEVELS = 2**20
-"""The integer for the largest value of an update. The other 11 bits leave room for the sum and its noise."""
+Words = NDArray[np.int32]
 
 
 def quantise(vector: torch.Tensor, max_value: float) -> Words:

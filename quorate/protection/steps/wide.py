@@ -6,7 +6,6 @@ have divided it. Its last bits still do if the numbers are coarser than the step
 The scale follows from the experiment, and suits owners of one image as well as those of a million.
 """
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
 import numpy as np
@@ -15,10 +14,9 @@ from numpy.typing import NDArray
 
 from quorate.compute.tensors import Tensors, unflatten
 from quorate.learning.method import ONCE
-from quorate.learning.privacy.fixed_point import LEVELS
+from quorate.protection.steps.masks import Summand
 from quorate.schemas.errors import CodecError, MaskRefused
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.privacy import SecureAggregation
+from quorate.schemas.privacy import LEVELS, WIDTH, SecureAggregation
 
 Integers = NDArray[np.int64]
 
@@ -40,10 +38,9 @@ def is_wide(name: str, *, incremental: bool) -> bool:
     return incremental or name.startswith(ONCE)
 
 
-def has_wide_numbers(experiment: Experiment, names: Iterable[str], *, incremental: bool) -> bool:
-    """Whether an update with these tensors is masked, and needs more than 32 bits for some of them."""
-    is_unbounded = bool(experiment.secure_aggregation and not experiment.privacy)
-    return is_unbounded and any(is_wide(name, incremental=incremental) for name in names)
+def width_mark() -> Tensors:
+    """Return the server tensor of a version whose updates have integers of 64 bits."""
+    return {WIDTH: torch.tensor(64.0)}
 
 
 @dataclass(frozen=True)
@@ -92,7 +89,7 @@ class WideScale:
                 left[name] = exact.sub_(place).mul_(self.step(name)).bfloat16().contiguous()
         return vector.numpy(), left
 
-    def total(self, integers: Integers, form: Tensors, bound: float) -> Tensors:
+    def total(self, integers: Summand, form: Tensors, bound: float) -> Tensors:
         """Return the sum in float64. Raises MaskRefused if it is above `bound` times an owner's largest value."""
         total = unflatten(torch.from_numpy(integers).double(), form)
         for name, tensor in total.items():

@@ -20,7 +20,7 @@ import torch
 from numpy.typing import NDArray
 
 from quorate.compute.tensors import Tensors, fingerprint
-from quorate.learning.privacy import masks
+from quorate.protection.steps import masks
 
 Numbers = NDArray[np.float64]
 

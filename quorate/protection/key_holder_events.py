@@ -7,9 +7,9 @@ from http import HTTPStatus
 
 from pydantic import ValidationError
 
-from quorate.orchestrator.privacy.key_holder import KeyHolder
-from quorate.orchestrator.privacy.key_holder_client import GREETING
-from quorate.orchestrator.privacy.key_holder_server import answer
+from quorate.protection.key_holder import KeyHolder
+from quorate.protection.key_holder_client import GREETING
+from quorate.protection.key_holder_server import answer
 from quorate.schemas.privacy import MaskRequest
 
 

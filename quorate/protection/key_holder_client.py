@@ -9,7 +9,7 @@ import urllib3
 
 from quorate.infra.network import tls
 from quorate.infra.settings import folder, read
-from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.protection.key_holder import KeyHolder
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import canonical, set_to
 from quorate.schemas.errors import (

@@ -35,16 +35,21 @@ def to_contribution(update: Tensors, clip: float, adaptive: AdaptiveClip | None)
     return contribution
 
 
+def contribution_form(form: Tensors, adaptive: AdaptiveClip | None) -> Tensors:
+    """The names and shapes of a contribution for an update of this form."""
+    return form | {UNCLIPPED: torch.zeros(1)} if adaptive else form
+
+
 def to_update(mean: Tensors, clip: float, adaptive: AdaptiveClip | None) -> Tensors:
     """A mean of contributions in the units of the model."""
     return {name: t * _unit(clip, adaptive) for name, t in mean.items() if name != UNCLIPPED}
 
 
-def next_clip(total: Tensors, count: int, clip: float, adaptive: AdaptiveClip) -> float:
+def next_clip(total: Tensors, count: int, clip: float, adaptive: AdaptiveClip) -> torch.Tensor:
     """clip * exp(-lr * (share of unclipped updates - quantile)). total: the noisy sum of `count` contributions."""
     unclipped = 0.5 + float(total[UNCLIPPED]) / (2 * count * sqrt(adaptive.budget_share))
     moved = clip * exp(-adaptive.lr * (min(max(unclipped, 0.0), 1.0) - adaptive.quantile))
-    return min(max(moved, MIN_CLIP), MAX_CLIP)
+    return torch.tensor(min(max(moved, MIN_CLIP), MAX_CLIP))
 
 
 def _unit(clip: float, adaptive: AdaptiveClip | None) -> float:

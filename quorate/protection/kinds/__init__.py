@@ -1,0 +1,8 @@
+"""The protections. Each file here has one or two subclasses of `Protection`, and needs no entry anywhere else.
+
+plain            no protection
+noise            each owner adds all the noise that hides a patient or an image
+masks            the coordinator reads only sums of several owners
+shared_noise     both, so that each owner needs only a part of the noise
+noise_per_owner  noise that hides all images of an owner together, with or without masks
+"""

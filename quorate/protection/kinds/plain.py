@@ -1,0 +1,30 @@
+"""No protection: a run with neither `privacy` nor `secure_aggregation`, as sites at the level `none` allow.
+
+Each owner's update leaves as the method has made it, with its weight and metrics. Exact counts and scores leave too,
+unless the site's policy withholds them. An update can show whether an image was used, and its label.
+The coordinator reads every single update, and the run's aggregator folds them.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from quorate.protection.base import Protection
+from quorate.protection.mechanism import Mechanism
+
+if TYPE_CHECKING:
+    from quorate.learning.method import Method
+    from quorate.schemas.experiment import Experiment
+
+
+class Plain(Protection):
+    """Hides nothing."""
+
+    @classmethod
+    def applies(cls, experiment: Experiment) -> bool:
+        """Without `privacy` and `secure_aggregation`."""
+        return not (experiment.privacy or experiment.secure_aggregation)
+
+    def mechanism(self, method: Method) -> Mechanism:
+        """Both halves pass the updates on."""
+        return Mechanism(self.experiment, method)

@@ -1,0 +1,81 @@
+"""A method from outside gets its noise from Quorate, whatever it states."""
+
+import pytest
+import torch
+
+from quorate import ConfigError
+from quorate.learning.privacy.routes import takes_noisy_steps, vouched_traits
+from quorate.protection.choice import protection_of
+from quorate.schemas.errors import Refused
+from quorate.schemas.privacy import Instructions
+from tests.support import own_methods
+from tests.support.noisy_steps import labelled, releases
+from tests.support.product import ALL, fingerprint, plan
+from tests.support.protected_round import job_with
+from tests.support.toys import client, experiment, setting, written
+
+PRIVACY = {"epsilon": 8, "unit": "image"}
+JOB = job_with(Instructions(noise_multiplier=1.0))
+LEAKING = {
+    "SendsItsMean": "`train`",
+    "ClaimsToClip": "`train`",
+    "HidesItsClass": "",
+    "ReplacesItsTraining": "`train`",
+    "TrainsMany": "`train_many`",
+    "WeighsExactly": "`train`",
+    "ExactSums": "",
+    "Unclipped": "`train`",
+}
+
+
+def made(name, **params):
+    kind = getattr(own_methods, name)
+    return kind(kind.Params(**params))
+
+
+def named(name):
+    return {"name": f"{own_methods.__name__}:{name}"}
+
+
+@pytest.mark.parametrize("name", LEAKING)
+def test_a_method_whose_own_code_reads_the_images_is_refused_before_the_run(name):
+    with pytest.raises(ConfigError, match=f"privacy per image .*{name}.*{LEAKING[name]}"):
+        plan(experiment(method=named(name), privacy=PRIVACY))
+
+
+@pytest.mark.parametrize("has_masks", [False, True])
+@pytest.mark.parametrize("name", LEAKING)
+def test_an_owner_refuses_it_too(name, has_masks):
+    asked = written(method=named(name), privacy=PRIVACY, secure_aggregation=has_masks)
+    with pytest.raises(Refused):
+        protection_of(asked).mechanism(made(name)).check(JOB)
+
+
+@pytest.mark.parametrize("name", ["PlainSteps", "HalfSteps"])
+def test_the_images_of_a_method_without_its_own_training_reach_its_update_only_through_the_noise(name):
+    checked = plan(experiment(method=named(name), privacy=PRIVACY, model={"standardise": False}))
+    of = setting(checked.experiment)
+    incoming = checked.method.init(of).tensors[ALL]
+
+    def update(count, seed):
+        owner = client(of, "a", incoming, train=labelled(of, count, seed), val=labelled(of, 5, seed + 1))
+        checked.mechanism.check(JOB)
+        (found,) = checked.mechanism.train(JOB, [owner])
+        return fingerprint(found.tensors), found.weight, found.metrics, any(map(torch.any, found.tensors.values()))
+
+    with releases() as first:
+        ours = update(40, seed=1)
+    with releases(first):
+        theirs = update(11, seed=7)
+    assert ours == theirs and ours[-1]
+    assert update(40, seed=1) != ours
+
+
+def test_a_subclass_takes_no_route_that_its_parameters_rule_out():
+    assert takes_noisy_steps(made("HalfSteps", preset="narrow"))
+    assert not takes_noisy_steps(made("HalfSteps", preset="narrow", track_error=True))
+
+
+def test_a_subclass_cannot_declare_an_exact_personal_model_private():
+    method = made("ClaimsNoisyState")
+    assert takes_noisy_steps(method) and not vouched_traits(method).noisy_state
