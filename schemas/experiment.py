@@ -39,6 +39,9 @@ from quorate.schemas.privacy import Enrolment, Privacy, SecureAggregation
 from quorate.schemas.rounds import COUNTS, Rounds, Seconds
 from quorate.schemas.splits import EarlierRun, SplitRecord
 
+TEST_SHARE = {"evaluate.test_share": 0.125}
+"""The default of runs that choose nothing on validation images."""
+
 START_S, WEEK_S = 600.0, 604_800.0
 HUB_NAME = r"\w[\w.-]*/[a-zA-Z][\w.-]*(@\S+)?"
 """OWNER/MODEL or OWNER/MODEL@REVISION, but not OpenAI's spelling `ViT-B/32`."""
@@ -350,11 +353,6 @@ class Experiment(Frozen):  # noqa: PLW1641  its parameters are dicts, so it has 
         return profile_of(self.method.name)
 
     @property
-    def is_protected(self) -> bool:
-        """Whether the run has differential privacy or secure aggregation."""
-        return bool(self.privacy or self.secure_aggregation)
-
-    @property
     def unit_privacy(self) -> Privacy | None:
         """Its privacy, if that hides an image or a group."""
         return self.privacy if self.privacy and self.privacy.is_per_unit else None
@@ -364,28 +362,6 @@ class Experiment(Frozen):  # noqa: PLW1641  its parameters are dicts, so it has 
         """Whether owners adapt the last version. A site always does with noise, which costs it accuracy at home."""
         is_noisy_site = bool(self.sites and self.unit_privacy) and self.objective != "captions"
         return self.evaluate.personal or (is_noisy_site and not self.evaluate.all_images)
-
-    @property
-    def has_only_noise(self) -> bool:
-        """Whether each owner adds all the noise for its patients or images, so that no update needs another one."""
-        return bool(self.unit_privacy and not self.secure_aggregation)
-
-    @property
-    def fewest_at_start(self) -> int:
-        """How many owners a run needs to begin. With only noise, it may go on with fewer than are worth a budget."""
-        rounds = self.rounds
-        half = max(2, (rounds.in_flight + 1) // 2)
-        return max(rounds.floor, min(rounds.quorum, half)) if self.has_only_noise else rounds.floor
-
-    @property
-    def may_restart(self) -> bool:
-        """Whether `rounds.restart` takes effect. A second masked sum of constants would expose the late sites."""
-        return self.rounds.restart and not self.secure_aggregation
-
-    @property
-    def has_running_sum(self) -> bool:
-        """Whether masked updates are weighted, and go into a running sum."""
-        return bool(self.secure_aggregation and self.secure_aggregation.running_sum)
 
     @property
     def protected_counts(self) -> tuple[str, ...]:
@@ -398,11 +374,6 @@ class Experiment(Frozen):  # noqa: PLW1641  its parameters are dicts, so it has 
     def is_logistic_on_labels(self) -> bool:
         """Whether `logistic` learns several labels, for which it chooses thresholds by default."""
         return self.objective == "multi_label" and self.method_profile.tunes_by_validation
-
-    @property
-    def may_end_anywhere(self) -> bool:
-        """Whether workers must treat each evaluation as the last one, because the run may stop right after it."""
-        return bool(self.evaluate.patience or self.privacy)
 
     @property
     def may_lack_validation(self) -> bool:

@@ -12,6 +12,9 @@ from quorate.schemas.staleness import Sqrt, Staleness
 Seconds = Annotated[float, Field(ge=0, le=31_536_000)]
 """At most a year, so that sums and products stay finite."""
 MAX_CLIENTS_PER_TASK = 1000
+PROPORTIONAL_GRACE = {"rounds.grace_s": 0.1, "rounds.grace_factor": 1.0}
+"""The default at sites. With a fixed grace period, rounds of a second would always wait for one that takes three."""
+
 COUNTS = ("floor", "quorum", "in_flight")
 """Keys of `rounds`, of which none may be above the next."""
 FLOOR = 4
@@ -176,3 +179,8 @@ class Rounds(Frozen):
     def queued_s(self, images: int) -> float:
         """`task_ttl_s` for such a task, which may wait behind two like it."""
         return max(self.task_ttl_s, 2 * self.working_s(images))
+
+
+def with_floor(counts: dict[str, int], floor: int) -> dict[str, int]:
+    """Return the result of `counts_for` with another floor, and a quorum that reaches it."""
+    return counts | {"quorum": max(counts["quorum"], floor), "floor": floor}

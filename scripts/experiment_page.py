@@ -11,15 +11,15 @@ from quorate.orchestrator.experiment.best_settings import (
     FEWER_UPDATES,
     NARROW_ENDING,
     NARROW_GATE,
-    PROPORTIONAL_GRACE,
     STANDARDISED,
-    TEST_SHARE,
     TUNING_IMAGES,
     Setup,
     Size,
     best_settings,
 )
 from quorate.schemas.base import Choice
+from quorate.schemas.experiment import TEST_SHARE
+from quorate.schemas.rounds import PROPORTIONAL_GRACE
 from scripts.plugin_pages import GENERATED
 
 METHODS = ("logistic", "fedclip", "lora", "fedavg", "gda")

@@ -122,10 +122,10 @@ class History:
     def _started(self, event: Event) -> None:
         experiment = Experiment.from_stored(event.facts["experiment"])
         self.spec, self.privacy = experiment.rounds, experiment.privacy
-        self.may_stop = experiment.may_end_anywhere
-        self.is_protected = experiment.is_protected
+        self.may_stop = bool(experiment.evaluate.patience or experiment.privacy)
+        self.is_protected = bool(experiment.privacy or experiment.secure_aggregation)
         if experiment.secure_aggregation:
-            self.sums = MaskedSums(self.spec.floor, experiment.has_running_sum)
+            self.sums = MaskedSums(self.spec.floor, experiment.secure_aggregation.running_sum)
 
     def _extended(self, event: Event) -> None:
         versions, rounds = int(event.facts["versions"]), event.facts.get("rounds", {})

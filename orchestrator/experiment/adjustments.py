@@ -45,5 +45,10 @@ def first_reason(reasons: Mapping[str, object]) -> str:
     return next((reason for reason, holds in reasons.items() if holds), "")
 
 
+def as_reason(obstacle: str) -> dict[str, bool]:
+    """Return the entry for `first_reason` of a reason that holds unless it is empty."""
+    return {obstacle: bool(obstacle)}
+
+
 def _text(value: object) -> str:
     return shorten(value if isinstance(value, str) else json.dumps(value, default=str))

@@ -14,21 +14,14 @@ from quorate.schemas.base import Choice
 from quorate.schemas.experiment import PUBLISHED_BACKBONES
 from quorate.schemas.method_profile import MethodProfile, profile_of
 from quorate.schemas.presets import NARROW_PARAMS, has_narrow_preset
-from quorate.schemas.privacy import MASKS_FROM
-from quorate.schemas.rounds import FLOOR, counts_for
+from quorate.schemas.rounds import PROPORTIONAL_GRACE
 
 FEWER_UPDATES = {"rounds.min_updates": 2}
 """For a solver. A set that needs more converges slowly, which the run notices (`rounds.contraction`)."""
 
-PROPORTIONAL_GRACE = {"rounds.grace_s": 0.1, "rounds.grace_factor": 1.0}
-"""For sites. With a fixed grace period, rounds of a second would always wait for a site that takes three."""
-
 NARROW_GATE = {f"method.params.{name}": value for name, value in NARROW_PARAMS.items()}
 NARROW_ENDING = {"rounds.tolerance": 0.015, "rounds.min_updates": 4}
 """What FedCLIP's preset `narrow` adds: it ends when it has learned its training images."""
-
-TEST_SHARE = {"evaluate.test_share": 0.125}
-"""For methods that choose nothing on validation images."""
 
 STANDARDISED = {"model.standardise": True, "model.inner_blocks": True}
 """For the methods with that trait. See docs/photos.md."""
@@ -80,7 +73,7 @@ class Setup:
 
 
 def best_settings(setup: Setup) -> dict[str, Any]:
-    """Return the values by their dotted keys, apart from those of `best_counts`."""
+    """Return the values by their dotted keys, apart from the counts of `rounds`."""
     profile = setup.profile
     settings = _backbone(setup) | _rounds(setup) | dict(profile.settings)
     if profile.tunes_by_validation:
@@ -92,47 +85,6 @@ def best_settings(setup: Setup) -> dict[str, Any]:
     if profile.zero_shot_share and setup.is_published_clip and setup.objective == "single_label":
         settings["model.zero_shot_for_visitors"] = profile.zero_shot_share
     return settings
-
-
-def best_counts(
-    setup: Setup, asked: int, *, has_masks: bool = False, has_privacy: bool = False, has_running_sum: bool = False
-) -> dict[str, int]:
-    """Return `in_flight`, `quorum` and `floor` for rounds that ask so many owners.
-
-    Privacy per owner divides each sum by the quorum, so a lower one would enlarge the steps and the noise. With masks
-    the floor cannot change later, so it must also suit a run that gets more sites.
-    """
-    counts = counts_for(asked, MASKS_FROM if has_masks else 1, spares_one=not has_privacy)
-    if has_masks and setup.takes_stand_ins and not has_running_sum:
-        counts["floor"] = min(asked, FLOOR)
-        counts["quorum"] = max(counts["floor"], counts["quorum"])
-    if setup.profile.is_one_shot and not setup.has_sites:
-        counts["quorum"] = asked
-    return counts
-
-
-def counts_with_only_noise(asked: int) -> dict[str, int]:
-    """Return the counts for owners who each add all the noise.
-
-    A round spares a slow owner if two others are left. The run outlives all but two, or one of a pair.
-    """
-    quorum = max(counts_for(asked)["quorum"], min(asked, 2))
-    return {"in_flight": asked, "quorum": quorum, "floor": max(1, min(asked - 1, 2))}
-
-
-def rounds_with_only_noise(versions: int, *, has_sites: bool) -> dict[str, Any]:
-    """Return the other settings for them. Versions cost budget, so a slow or late owner counts in more than half."""
-    return {"rounds.min_updates": versions // 2 + 1} | (PROPORTIONAL_GRACE if has_sites else {})
-
-
-def private_counts(counts: dict[str, int], *, shares_noise: bool) -> dict[str, int]:
-    """Return the counts for any other private run. No site then spends its budget alone.
-
-    Shares of the noise must suffice in a sum of `floor`. Sparing a fifth of the owners adds at most 12 % of noise.
-    """
-    asked = counts["in_flight"]
-    floor = asked - asked // 5 if shares_noise else max(counts["floor"], min(asked, 2))
-    return {"in_flight": asked, "quorum": max(counts["quorum"], floor), "floor": floor}
 
 
 def _backbone(setup: Setup) -> dict[str, Any]:

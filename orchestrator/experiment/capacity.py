@@ -18,6 +18,7 @@ from quorate.learning.footprint import (
 from quorate.orchestrator.experiment import fold_rules, starting_model
 from quorate.orchestrator.experiment.estimate import Estimate, Shapes, Tower, estimate
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.protection.choice import protection_of
 from quorate.protection.key_holder_client import invited_limit
 from quorate.schemas.advice import Command
 from quorate.schemas.errors import ConfigError
@@ -84,7 +85,7 @@ def too_large_to_unmask(plan: Plan, shapes: Shapes, key_holder: str) -> ConfigEr
 
 def _cheaper(experiment: Experiment) -> str:
     """The advice to turn off what makes this run large; empty if nothing does."""
-    has_folds = experiment.use_all_labels and not experiment.privacy
+    has_folds = protection_of(experiment).makes_folds
     keys = {"use_all_labels: false": has_folds, "model.inner_blocks: false": experiment.model.inner_blocks}
     return f"set {' or '.join(on)}" if (on := [key for key, is_on in keys.items() if is_on]) else ""
 

@@ -72,9 +72,14 @@ def _objective(plan: Plan) -> Iterator[str]:
     if e.evaluate.error_rate and not plan.method._is_calibrated(e.objective):
         cure = "use method logistic" if e.objective == "single_label" else "leave it out"
         yield f"evaluate.error_rate needs one class per image and one model for all owners; {cure}"
-    if e.evaluate.error_rate and not e.sites and (e.privacy or not e.evaluate.per_class):
-        cause = "privacy" if e.privacy else "evaluate.per_class: false"
-        yield f"evaluate.error_rate needs counts that owners do not send with {cause}; leave out one of the two"
+    if e.evaluate.error_rate and not e.sites and (reason := _against_error_rate(plan)):
+        yield f"{reason}; leave out one of the two"
+
+
+def _against_error_rate(plan: Plan) -> str:
+    """Why simulated owners do not send the counts that certify an error rate; empty if they do."""
+    uncounted = "evaluate.error_rate needs counts that owners do not send with evaluate.per_class: false"
+    return plan.protection.obstacles.error_rate or ("" if plan.experiment.evaluate.per_class else uncounted)
 
 
 def _updates(plan: Plan) -> Iterator[str]:

@@ -11,6 +11,7 @@ from quorate.learning.training import AutoSteps, Recipe
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.spelling import with_params
+from quorate.protection.choice import protection_of
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.input_parsing import parse_input
@@ -38,9 +39,8 @@ def _params(plugin: type[Any], choice: Choice, experiment: Experiment) -> dict[s
 def _steps_in_force(params: AutoSteps, experiment: Experiment) -> dict[str, object]:
     is_automatic, adapter = params.is_automatic(experiment), getattr(params, "adapter", None)
     has_bottleneck = experiment.model.standardise and isinstance(adapter, Choice) and adapter.name == "gate"
-    has_bottleneck = has_bottleneck and not experiment.unit_privacy  # noisy steps follow from the noise
     chosen = bottleneck_recipe(params) if is_automatic and has_bottleneck and isinstance(params, Recipe) else {}
-    return chosen | {"auto_steps": is_automatic}
+    return protection_of(experiment).tuned_params(chosen) | {"auto_steps": is_automatic}
 
 
 def _plain(value: Any, experiment: Experiment, key: str = "") -> Any:

@@ -14,6 +14,8 @@ from quorate.learning.opening import load_method
 from quorate.learning.orchestrator_plugins import Aggregator
 from quorate.learning.pipeline import Transform
 from quorate.orchestrator.experiment.plan import load_plugin
+from quorate.protection.base import Protection
+from quorate.protection.choice import protection_of
 from quorate.schemas.experiment import Experiment, with_values
 
 LEAVE_OUT = "leave it out"
@@ -35,6 +37,11 @@ class Draft:
     def method(self) -> Method:
         """The loaded method. Raises PluginError."""
         return load_method(self.experiment)
+
+    @cached_property
+    def protection(self) -> Protection:
+        """What hides the owners' updates."""
+        return protection_of(self.experiment)
 
     @cached_property
     def aggregator(self) -> Aggregator:

@@ -130,9 +130,8 @@ class Shapes:
 
     def _sent(self, plan: Plan, raw: int, once: int) -> int:
         wide = raw if plan.method.traits.incremental else once
-        if not (wide and plan.experiment.secure_aggregation):
-            return sent_bytes(plan, raw)
-        return 2 * raw
+        sent = plan.protection.sent_bytes(raw, is_wide=bool(wide))
+        return _encoded_bytes(plan, raw) if sent is None else sent
 
     @classmethod
     def for_classes(cls, plan: Plan, classes: int, tower: Tower) -> Self:
@@ -204,7 +203,7 @@ def estimate(plan: Plan, shapes: Shapes, tower: Tower, machines: Sequence[Sequen
     models = 3 + rounds // KEEP_EVERY + min(rounds, experiment.rounds.max_staleness, 2)
     sums = 2 * 2 * shapes.first if plan.method.traits.incremental else 0  # of two versions, in float64
     tuning, decoded = _inside_tower(plan, tower, here)
-    has_sums = experiment.secure_aggregation and asked
+    fetched = plan.protection.fetched_bytes
     return Estimate(
         memory=PROGRAM + backbone + held_bytes(images, width) + _step(plan, shapes, width, here) + merging + tuning,
         backbone=backbone,
@@ -213,15 +212,15 @@ def estimate(plan: Plan, shapes: Shapes, tower: Tower, machines: Sequence[Sequen
         store=models * shapes.model + sums + asked * first,
         up=updates * later + min(owners, updates) * (first - later),
         down=updates * shapes.model + asked * shapes.once,
-        per_round=each_round * (later + shapes.model) + (later if has_sums else 0),
+        per_round=each_round * (later + shapes.model) + (fetched(later) if asked else 0),
         rounds=rounds,
-        key_holder=first + (rounds - 1) * later if has_sums else 0,
+        key_holder=fetched(first) + (rounds - 1) * fetched(later) if asked else 0,
     )
 
 
-def sent_bytes(plan: Plan, raw: int) -> int:
-    """The size of an update under a mask of 32 bits, or after its codec. raw: that in float32."""
-    if plan.experiment.secure_aggregation or plan.codec.lossless:
+def _encoded_bytes(plan: Plan, raw: int) -> int:
+    """The size of an update after its codec. raw: that in float32."""
+    if plan.codec.lossless:
         return raw
     sample = {"weight": torch.randn(128, 128, generator=generator(0, "estimate"))}
     return raw * size(plan.codec.encode(sample, generator(0, "estimate"))) // size(sample)

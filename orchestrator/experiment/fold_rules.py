@@ -9,6 +9,7 @@ With `evaluate.error_rate`, the validation images stay out of the folds, and all
 
 from collections.abc import Collection
 
+from quorate.protection.choice import protection_of
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Split
 from quorate.schemas.splits import EarlierRun
@@ -36,9 +37,9 @@ def too_large_for_folds(*, images: int, classes: int, owners: int, has_inner_blo
 def against_auto(experiment: Experiment, owners: Collection[Split], classes: int, earlier: EarlierRun | None) -> str:
     """Return why `use_all_labels: auto` means false for these owners; empty if it means true, or is not set.
 
-    With privacy there are no folds to save. After a cross-validated run, only folds can test its images again.
+    Some protections have no folds to save. After a cross-validated run, only folds can test its images again.
     """
-    if not experiment.chooses_folds or experiment.privacy or (earlier and earlier.has_folds):
+    if not (experiment.chooses_folds and protection_of(experiment).makes_folds) or (earlier and earlier.has_folds):
         return ""
     images, training = sum(split.images for split in owners), sum(split.train > 0 for split in owners)
     inner = experiment.model.inner_blocks

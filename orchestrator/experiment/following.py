@@ -9,18 +9,17 @@ from quorate.infra import plugins
 from quorate.learning.linear.visitors import can_mix
 from quorate.learning.method import Traits
 from quorate.orchestrator.experiment import presets, starting_model
-from quorate.orchestrator.experiment.adjustments import first_reason
+from quorate.orchestrator.experiment.adjustments import as_reason, first_reason
 from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Conflict, Draft, Note, Respelling, with_rounds
 from quorate.orchestrator.experiment.fold_rules import PLAIN_SPLIT
 from quorate.orchestrator.experiment.inherited_params import inheriting
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.straggler_policy import against_latest_models
+from quorate.protection.choice import protection_of
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment, with_default, with_fit, with_unset, with_values
-from quorate.schemas.privacy import MAX_PARTICIPATIONS, unit_word
+from quorate.schemas.experiment import Experiment, with_fit, with_unset, with_values
 from quorate.schemas.rounds import COUNTS, MAX_CLIENTS_PER_TASK
-from quorate.schemas.splits import FOLDS_ISOLATE
 from quorate.schemas.staleness import Constant
 from quorate.schemas.zero_shot_share import unmixed
 
@@ -42,47 +41,32 @@ def inherit_from_earlier_model(draft: Draft) -> Iterator[Change]:
     yield Change(e, f"the run starts from the model of {facts.run}")
 
 
-def withhold_class_counts(draft: Draft) -> Iterator[Change]:
-    """A private run has no counts by class, unless it asks for them or needs them, or is only simulated."""
-    e = draft.experiment
-    if e.privacy and not (e.evaluate.counts_validation or e.data):
-        yield Change(with_unset(e, {"evaluate.per_class": False}), "the privacy budget does not cover counts by class")
-
-
 def choose_thresholds(draft: Draft) -> Iterator[Change]:
     """Set `evaluate.thresholds: auto` where that is the default."""
     e = draft.experiment
-    if e.is_logistic_on_labels and e.evaluate.per_class and not (e.privacy or e.evaluate.all_images):
+    if e.is_logistic_on_labels and e.evaluate.per_class and not e.evaluate.all_images:
         reason = "with a threshold of one half, a model finds almost no rare label"
-        yield Change(with_unset(e, {"evaluate.thresholds": "auto"}), reason)
+        yield Change(with_unset(e, draft.protection.tuned({"evaluate.thresholds": "auto"})), reason)
 
 
-def clip_each_unit(draft: Draft) -> Iterator[Respelling | Note | Conflict]:
-    """With privacy per image or group, the name of a method stands for its private form."""
-    e, name = draft.experiment, draft.experiment.method.name
+def take_method_of_protection(draft: Draft) -> Iterator[Respelling | Note | Conflict]:
+    """Let the protection put its own form of the method in place. After a conflict, go on without the parameters."""
+    e = draft.experiment
     try:
-        private = following_unit(e)
+        settled, note = draft.protection.with_own_method()
     except ConfigError as error:
         yield Conflict(str(error))
-        private = following_unit(e.model_copy(update={"method": Choice(name=name)}))
-    yield Respelling(private)
-    if e.privacy and private.method.name != name:
-        unit = unit_word(e.privacy.unit)
-        yield Note(f"with privacy per {unit}, method {name} runs in its private form, {private.method.name}")
+        bare = e.model_copy(update={"method": Choice(name=e.method.name)})
+        settled, note = protection_of(bare).with_own_method()
+    yield Respelling(settled)
+    if note:
+        yield Note(note)
 
 
-def following_unit(experiment: Experiment) -> Experiment:
-    """With privacy per image or group: a method that clips each, and a budget for all versions. Raises ConfigError."""
-    privacy, method = experiment.unit_privacy, experiment.method
-    if privacy is None:
-        return experiment
-    if other := plugins.load(FAMILIES["method"], method).per_unit:
-        if method.params.keys() - {"class_weight"}:
-            message = f"with privacy per {unit_word(privacy.unit)}, method {other} takes the place of {method.name}"
-            raise ConfigError(message, hint="leave out method.params, except for class_weight")
-        method = Choice(name=other, params=method.params)
-    privacy = with_default(privacy, "participations", min(max(1, experiment.rounds.versions), MAX_PARTICIPATIONS))
-    return experiment.model_copy(update={"method": method, "privacy": privacy})
+def take_defaults_of_protection(draft: Draft) -> Iterator[Change]:
+    """Give the defaults that the protection chooses for the settled method."""
+    values = draft.protection.settled_defaults(draft.method)
+    yield Change(with_unset(draft.experiment, values), "the protection needs these settings")
 
 
 def drop_latest_models(draft: Draft) -> Iterator[Change]:
@@ -101,29 +85,29 @@ def drop_folds(draft: Draft) -> Iterator[Change]:
 
 def against_all_labels(experiment: Experiment, traits: Traits) -> tuple[str, str] | None:
     """Return why the run cannot learn from the validation images, and the cure; None if it can."""
-    spec, privacy = experiment.evaluate, experiment.privacy
+    spec = experiment.evaluate
+    protection = protection_of(experiment)
     reasons = {
         "evaluate.patience needs validation images": spec.patience,
         "evaluate.thresholds: true needs validation images": spec.thresholds is True,
         "evaluate.all_images trains nothing": spec.all_images,
-        "privacy allows it only per image or group": privacy and not privacy.is_per_unit,
-        "with privacy, evaluate.error_rate needs validation images": privacy and spec.error_rate,
     }
-    if reason := first_reason(reasons):
+    if reason := first_reason(reasons) or protection.obstacles.all_labels:
         return reason, LEAVE_OUT
-    return None if privacy or traits.cross_validates else presets.lacking(experiment, "cannot cross-validate")
+    lacks_folds = protection.makes_folds and not traits.cross_validates
+    return presets.lacking(experiment, "cannot cross-validate") if lacks_folds else None
 
 
 def keep_validation_images(draft: Draft) -> Iterator[Change]:
     """Turn `evaluate.test_share` off if the run needs another split."""
     e, spec = draft.experiment, draft.experiment.evaluate
-    if e.unit_privacy and e.use_all_labels:  # it has neither folds nor validation images
+    if e.use_all_labels and not draft.protection.makes_folds:  # it has neither folds nor validation images
         return
     needs_val = {f"evaluate.{key}": getattr(spec, key) for key in ("patience", "thresholds", "error_rate", "personal")}
     reasons = {
         "use_all_labels tests by cross-validation": e.use_all_labels,
         "evaluate.all_images trains nothing": spec.all_images,
-        "without use_all_labels, a private run keeps validation images": e.unit_privacy,
+        **as_reason(draft.protection.obstacles.test_share),
         "data.split: permutation keeps the split of FedCLIP's code": e.data and e.data.split == "permutation",
         f"method {e.method.name} chooses its penalty on validation images": e.method_profile.tunes_by_validation,
         **{f"{key} needs validation images": value for key, value in needs_val.items()},
@@ -186,10 +170,7 @@ def _with_staleness(draft: Draft) -> Experiment:
     discounts = traits.discounted and draft.aggregator.discounts and not rounds.keep_latest
     if rounds.max_staleness and not discounts and not draft.is_written("rounds.staleness"):
         experiment = with_rounds(experiment, staleness=Constant(name="constant"))
-    is_kept = traits.incremental or rounds.keep_latest
-    if experiment.secure_aggregation and not is_kept and rounds.refill == "at_close":
-        return with_unset(experiment, {"rounds.max_staleness": 0})  # a sum would forget an owner that it lacks
-    return experiment
+    return with_unset(experiment, draft.protection.staleness_defaults(draft.method))
 
 
 def share_tasks(draft: Draft) -> Iterator[Change]:
@@ -204,11 +185,11 @@ def share_tasks(draft: Draft) -> Iterator[Change]:
         yield Change(with_rounds(e, clients_per_task=count), "a GPU trains several owners at once")
 
 
-def no_folds_with_masks(draft: Draft) -> Iterator[Respelling | Note]:
-    """Turn `use_all_labels` off if the run has masks without noise. It only ever asks for folds where they are safe."""
+def drop_unsafe_folds(draft: Draft) -> Iterator[Respelling | Note]:
+    """Turn `use_all_labels` off if folds would undo the protection. The key only asks for folds where they are safe."""
     experiment = draft.experiment
-    if not (experiment.use_all_labels and experiment.secure_aggregation) or experiment.privacy:
+    if not (experiment.use_all_labels and (reason := draft.protection.obstacles.folds)):
         return
     yield Respelling(experiment.with_all_labels(False))
     if draft.is_written("use_all_labels") and not experiment.chooses_folds:
-        yield Note(f"{PLAIN_SPLIT}, because {FOLDS_ISOLATE} (leave out use_all_labels)")
+        yield Note(f"{PLAIN_SPLIT}, because {reason} (leave out use_all_labels)")

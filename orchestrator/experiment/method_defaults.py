@@ -12,7 +12,6 @@ from quorate.learning.method import Method
 from quorate.learning.methods._local import LocalTraining
 from quorate.learning.model_design import LINEAR, designs
 from quorate.learning.opening import can_open
-from quorate.learning.privacy.routes import adds_own_noise
 from quorate.learning.unused_params import is_bundled
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.best_settings import (
@@ -20,40 +19,32 @@ from quorate.orchestrator.experiment.best_settings import (
     FEWER_UPDATES,
     NARROW_ENDING,
     NARROW_GATE,
-    PROPORTIONAL_GRACE,
     STANDARDISED,
-    TEST_SHARE,
     Setup,
     Size,
-    best_counts,
     best_settings,
-    counts_with_only_noise,
-    private_counts,
-    rounds_with_only_noise,
 )
 from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note
 from quorate.orchestrator.experiment.presets import is_narrow
+from quorate.protection.base import Protection
+from quorate.protection.choice import protection_of
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.schemas.experiment import Experiment, with_unset
+from quorate.schemas.experiment import TEST_SHARE, Experiment, with_unset
 from quorate.schemas.method_profile import profile_of
-from quorate.schemas.privacy import MASKS_FROM, MAX_IN_FLIGHT
-from quorate.schemas.rounds import COUNTS, Rounds
+from quorate.schemas.rounds import COUNTS, PROPORTIONAL_GRACE, Rounds
 
 
 def fill_in(draft: Draft) -> Iterator[Change | Conflict | Note]:
     """Take the values of `best_settings`. For a simulation, this lists the images and counts their owners."""
     e = draft.experiment
-    plain_form = e.method_profile.private_form_of
-    method = Choice(name=plain_form) if plain_form and e.privacy else e.method  # either name gives the same run
+    method = draft.protection.plain_method
     size = _size(e)
     variants = _variants(draft, size.owners)
     setup = Setup(method, draft.method.takes_stand_ins, e.model.backbone, e.objective, size, bool(e.sites), variants)
-    if e.secure_aggregation and draft.method.averages_models and not e.privacy:
-        e = with_unset(e, {"secure_aggregation.running_sum": True})
-        draft = replace(draft, experiment=e)
-    counts = {f"rounds.{key}": count for key, count in _counts(draft, setup).items()}
-    filled = with_unset(e, _settings(draft, setup) | counts)
+    filled = with_unset(e, _settings(draft, setup))
+    counts = _counts(draft, protection_of(filled), size.owners)
+    filled = with_unset(filled, {f"rounds.{key}": count for key, count in counts.items()})
     yield Change(filled, f"these are the best settings for method {e.method.name}")
     yield from _check_counts(replace(draft, experiment=filled), setup.size.owners)
 
@@ -63,7 +54,7 @@ def fit_narrow_gate(draft: Draft) -> Iterator[Change]:
     e = draft.experiment
     if not (e.method_profile.has_narrow_gate and is_narrow(e.method) and e.rounds.versions):
         return
-    e = with_unset(e, NARROW_GATE | ({"method.params.track_error": False} if e.privacy else {}))
+    e = with_unset(e, draft.protection.tuned(NARROW_GATE))
     if e.method.params["track_error"]:
         e = with_unset(e, NARROW_ENDING)
     yield Change(e, "these are the best settings for preset narrow")
@@ -74,9 +65,7 @@ def fit_to_standardised(draft: Draft) -> Iterator[Change]:
     e = draft.experiment
     if not e.model.standardise:
         return
-    best = e.method_profile.standardised_params
-    if e.unit_privacy:  # noisy steps follow from the noise
-        best = {name: value for name, value in best.items() if name not in ("lr", "optimiser", "epochs")}
+    best = draft.protection.tuned_params(e.method_profile.standardised_params)
     if e.start_from:  # the form of the model follows the earlier run
         form = ("adapter", *(e.method_profile.model_params or ()))
         best = {name: value for name, value in best.items() if name not in form}
@@ -128,12 +117,9 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
     experiment, best = draft.experiment, best_settings(setup)
     if experiment.evaluate.all_images or not experiment.evaluate.final:
         best.pop("evaluate.personal", None)
-    if best.get("use_all_labels") is False and (experiment.start_from or experiment.privacy):
+    if best.get("use_all_labels") is False and experiment.start_from:
         best["use_all_labels"] = "auto"  # the size may not matter then, see `fold_rules.against_auto`
-    best |= _of_run(draft, setup)
-    if experiment.has_only_noise:
-        versions = experiment.rounds.versions if draft.is_written("rounds.versions") else best["rounds.versions"]
-        best |= rounds_with_only_noise(versions, has_sites=setup.has_sites)
+    best = draft.protection.defaults(draft.method, best | _of_run(draft, setup))
     if draft.is_written("rounds.grace_s"):  # then it is the whole grace period
         best.pop("rounds.grace_factor", None)
     if experiment.start_from:
@@ -144,25 +130,20 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
 
 
 def _of_run(draft: Draft, setup: Setup) -> dict[str, Any]:
-    """The best values that depend on the protection, the sites or the loaded method."""
+    """The best values that depend on the sites or the loaded method."""
     e = draft.experiment
-    best: dict[str, Any] = {"rounds.restart": not e.secure_aggregation}  # `unused_keys` takes it back if it is needless
+    best: dict[str, Any] = {}
     if e.method_profile.has_fast_attention:
         best["method.params.fast_attention"] = True
-    if e.privacy:
-        best["evaluate.noisy_scores"] = True
-    if e.unit_privacy and setup.is_published:
-        best |= TEST_SHARE
     if e.sites:
         best["rounds.short_tasks"] = True
-    suits_opening = setup.is_published and e.objective == "single_label"
-    has_opening = _asks_for_opening(draft.method.unwrapped)
-    if has_opening and adds_own_noise(draft.method.unwrapped, e):
-        best["model.standardise"] = e.rounds.versions > 1 or not draft.is_written("rounds.versions")
-    elif has_opening and suits_opening and not e.method_profile.has_narrow_gate:  # that gate standardises itself
-        best |= STANDARDISED | ({} if e.privacy else TEST_SHARE)
-    if e.method_profile.is_solver and not e.privacy:
-        best |= FEWER_UPDATES | (PROPORTIONAL_GRACE if e.sites else {})
+    if _asks_for_opening(draft.method.unwrapped):
+        suits_opening = setup.is_published and e.objective == "single_label"
+        needs_opening = suits_opening and not e.method_profile.has_narrow_gate  # that gate standardises itself
+        usual = STANDARDISED | TEST_SHARE if needs_opening else {}
+        best |= draft.protection.opening_defaults(draft.method.unwrapped, usual)
+    if e.method_profile.is_solver:
+        best |= draft.protection.tuned(FEWER_UPDATES | (PROPORTIONAL_GRACE if e.sites else {}))
     if e.objective == "captions" and _has_default_steps(draft.method, e.method):
         best |= CAPTION_STEPS
     return best
@@ -189,22 +170,15 @@ def _after_earlier_model(best: dict[str, Any], file: str) -> dict[str, Any]:
     return others | earlier | {"model.standardise": facts.standardised}
 
 
-def _counts(draft: Draft, setup: Setup) -> dict[str, int]:
+def _counts(draft: Draft, protection: Protection, owners: int) -> dict[str, int]:
     """The counts that ask all owners. Unset ones give way to those that are written, and to the aggregator."""
-    e, owners = draft.experiment, setup.size.owners
+    e = draft.experiment
     written = e.rounds.model_dump(include=set(COUNTS), exclude_unset=True)
     asked = written.get("in_flight") or owners or Rounds().in_flight
     if e.data and owners:
         asked = min(asked, owners)
-    if e.secure_aggregation:
-        asked = min(asked, MAX_IN_FLIGHT)
-    has_masks, has_privacy = bool(e.secure_aggregation), bool(e.privacy)
-    best = best_counts(setup, asked, has_masks=has_masks, has_privacy=has_privacy, has_running_sum=e.has_running_sum)
-    if e.has_only_noise:
-        best = counts_with_only_noise(asked)
-    elif e.privacy:
-        is_one_sum = e.privacy.is_per_unit and not adds_own_noise(draft.method, e)
-        best = private_counts(best, shares_noise=has_masks and is_one_sum)
+    best = protection.counts(draft.method, asked)
+    asked = best["in_flight"]
     if _spares_nobody(e):
         best["quorum"] = asked
     highest_floor = written.get("quorum", asked)
@@ -233,13 +207,9 @@ def _check_counts(draft: Draft, owners: int) -> Iterator[Conflict | Note]:
             f"the data cannot be read here, so each round asks {rounds.in_flight} owners and needs {rounds.floor} "
             "(set rounds.in_flight to the number of owners)"
         )
-    if e.secure_aggregation and rounds.floor < MASKS_FROM and not draft.is_written("rounds.floor"):
-        exposure = "in a masked sum of two, each owner can work out the other's update"
-        if max(owners, rounds.in_flight) >= MASKS_FROM:
-            cure = f"let rounds.quorum and in_flight be at least {MASKS_FROM}, or write rounds.floor: 2"
-            yield Conflict(f"{exposure}; {cure}")
-        else:
-            yield Note(f"{exposure} (for a new run, add a third owner)")
+    if not draft.is_written("rounds.floor"):
+        for remark in draft.protection.floor_remarks(owners):
+            yield Conflict(remark.text) if remark.is_refusal else Note(remark.text)
 
 
 def _too_few_owners(draft: Draft, owners: int) -> Iterator[Conflict]:

@@ -7,9 +7,10 @@ from quorate.learning.method import Method
 from quorate.learning.opening import can_open
 from quorate.learning.privacy.routes import adds_own_noise
 from quorate.orchestrator.experiment import starting_model
-from quorate.orchestrator.experiment.adjustments import first_reason
+from quorate.orchestrator.experiment.adjustments import as_reason, first_reason
 from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
+from quorate.protection.choice import protection_of
 from quorate.schemas.experiment import Experiment
 
 
@@ -39,7 +40,7 @@ def against_opening(e: Experiment, method: Method) -> str:
     reasons = {
         f"method {e.method.name} cannot take standardised features here": not can_open(method.unwrapped),
         "a run on captions keeps the backbone's embedding": e.objective == "captions",
-        "the privacy budget does not cover the exact moments of the features": e.privacy and must_be_exact,
+        **as_reason(protection_of(e).obstacles.exact_moments if must_be_exact else ""),
         exact("transforms"): e.transforms,
         exact(f"codec {e.codec.name}"): is_lossy and must_be_exact,
         exact(f"aggregator {e.aggregator.name}"): e.aggregator.name != "mean" and must_be_exact,

@@ -11,8 +11,6 @@ from quorate.learning.methods._penalised import PenalisedTraining
 from quorate.learning.opening import load_method
 from quorate.learning.orchestrator_plugins import Aggregator, Latency, Presence, Selector
 from quorate.learning.pipeline import Codec, Transform
-from quorate.learning.privacy.routes import adds_own_noise
-from quorate.learning.recipe_warnings import noisy_step_warnings
 from quorate.learning.unused_params import is_bundled, own_warnings, under, unused
 from quorate.models._base import Backbone
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
@@ -21,7 +19,6 @@ from quorate.protection.base import Protection
 from quorate.protection.choice import protection_of
 from quorate.protection.mechanism import Mechanism
 from quorate.schemas.base import Choice
-from quorate.schemas.causes import Stop
 from quorate.schemas.experiment import Data, Experiment, Setting, Simulate, with_values
 from quorate.schemas.messages import Description
 from quorate.schemas.no_effect import NoEffect
@@ -52,10 +49,8 @@ class Plan:
 
     def among(self, sites: Collection[Description]) -> Self:
         """Return the plan for the sites of version 0."""
-        if not (self.versions and self.experiment.secure_aggregation and any(site.same_members for site in sites)):
-            return self
-        owners = (owner for site in sites for owner, split in site.clients.items() if split.weight)
-        return replace(self, members=frozenset(owners))
+        members = self.protection.members(sites)
+        return replace(self, members=members) if members and self.versions else self
 
     @property
     def sealed_experiment(self) -> Experiment:
@@ -79,10 +74,7 @@ class Plan:
     @property
     def uses_weights(self) -> bool:
         """Whether owners count by their weights, and not all alike."""
-        experiment = self.experiment
-        has_noisy_weights = experiment.has_only_noise and adds_own_noise(self.method, experiment)
-        has_weights = experiment.has_running_sum or has_noisy_weights or not experiment.is_protected
-        return self.aggregator.uses_weights and has_weights
+        return self.aggregator.uses_weights and self.protection.keeps_weights(self.method)
 
     @property
     def moving_averages(self) -> tuple[str, ...]:
@@ -111,8 +103,8 @@ class Plan:
 
     @property
     def constants_once(self) -> bool:
-        """Whether the masks must hide something that never changes at an owner. It then enters only the first sum."""
-        return bool(self.experiment.secure_aggregation and self.method.traits.has_constants)
+        """Whether what never changes at an owner enters only the first sum."""
+        return self.protection.sends_constants_once(self.method)
 
     @property
     def first_setting(self) -> Setting:
@@ -125,12 +117,10 @@ class Plan:
         model = self.experiment.model
         found = list(under("method.params", own_warnings(self.method, "param_warnings", self.experiment)))
         found += under("method.params", [*self._weight_warnings(), *self._subclass_warnings()])
-        if adds_own_noise(self.method, self.experiment) and is_bundled(self.method.unwrapped):
-            found += under("method.params", noisy_step_warnings(self.method.params))
+        found += under("method.params", self.protection.param_warnings(self.method))
         if self.versions == 1 and (model.standardise or self.experiment.method_profile.sums_validation_images):
             found += ["the opening round takes the only version, so the model learns nothing (raise rounds.versions)"]
-        if self.experiment.rounds.restart and not self.protection.limits.may_restart:
-            found += [f"rounds.restart has no effect with masks, because {Stop.NO_SECOND_SUM.words()} (leave it out)"]
+        found += self.protection.key_warnings()
         if self.versions:
             found += under("selector.params", own_warnings(self.selector, "param_warnings", self.experiment))
         return [*found, *self._unused_plugin_warnings()]

@@ -38,6 +38,7 @@ from quorate.models._base import Backbone
 from quorate.orchestrator.experiment import capacity, loader, starting_model
 from quorate.orchestrator.experiment.plan import Plan, load_plugin
 from quorate.orchestrator.storage.places import moved_setting
+from quorate.protection.choice import protection_of
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError, DataError
@@ -83,7 +84,7 @@ def floor_warnings(plan: Plan) -> Iterator[str]:
     if doomed := doomed_warnings(plan):
         yield from doomed
     elif needs_all and plan.versions and not (needs_all_sites(plan) or why_all_wait(plan.experiment.model_dump())):
-        cure = "add a site" if plan.experiment.secure_aggregation else "add a site, or lower rounds.floor"
+        cure = plan.protection.phrases.floor_cure
         yield (
             f"rounds.floor is {floor} and there are {len(sites)} sites: if each is one owner, the run pauses while one "
             f"is away and stops if one refuses ({cure})"
@@ -100,7 +101,7 @@ def doomed_warnings(plan: Plan) -> list[str]:
 def too_few_owners(plan: Plan, owners: int) -> ConfigError:
     """Return the error for a run that has fewer owners than `plan.least`, and so can never make a version."""
     experiment, few = plan.experiment, f"only {counted(owners, 'owner')} can train"
-    if experiment.is_protected:
+    if "floor" in experiment.protected_counts:
         return ConfigError(f"rounds.floor is {plan.least}, but {few}", hint="add a site, or lower rounds.floor")
     message = f"aggregator {experiment.aggregator.name} needs {plan.least} updates, but {few}"
     return ConfigError(message, hint="add a site, or use another aggregator")
@@ -320,10 +321,10 @@ def data_problems(experiment: Experiment, owners: Owners) -> Iterator[ConfigErro
         yield ConfigError(f"the data have a single class, {owners.classes[0]!r}: a classifier needs at least two")
     if experiment.evaluate.patience and not any(len(owner.parts.val) for owner in owners.clients.values()):
         yield ConfigError("evaluate.patience needs validation images, but no owner has any", hint="leave it out")
-    hides_clients = experiment.privacy and not experiment.privacy.is_per_unit
+    needs_quorum = spec.refill == "at_arrival" or protection_of(experiment).limits.needs_quorum
     if spec.floor > count:
         yield _too_few_clients(experiment, owners, count, "floor", spec.floor)
-    elif (spec.refill == "at_arrival" or hides_clients) and spec.quorum > count:
+    elif needs_quorum and spec.quorum > count:
         yield _too_few_clients(experiment, owners, count, "quorum", spec.quorum)
 
 

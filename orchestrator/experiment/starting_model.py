@@ -26,6 +26,7 @@ from quorate.orchestrator.experiment.earlier_images import with_recognised
 from quorate.orchestrator.storage import _lineage, declined_models, run_folder, snapshots
 from quorate.orchestrator.storage.model_lookup import Wanted, find_model
 from quorate.orchestrator.storage.whole_models import with_fold_models
+from quorate.protection.choice import protection_of
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.advice import Wording, for_caller
 from quorate.schemas.base import Choice
@@ -189,7 +190,7 @@ def _has_folds(adapter: Adapter, experiment: Experiment) -> bool:
     """Whether both runs cross-validate, and the part of the model that this run takes over has models for its folds."""
     model = ModelTensors(adapter.tensors)
     taken = model if experiment.model.inner_blocks else ModelTensors(model.on_embedding())
-    return taken.has_folds and experiment.use_all_labels and not experiment.privacy
+    return taken.has_folds and protection_of(experiment).makes_folds
 
 
 def _left_out(adapter: Adapter, experiment: Experiment) -> Iterator[tuple[str, Adapter]]:

@@ -11,6 +11,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Self
 
 from quorate.orchestrator.experiment.adjustments import first_reason
+from quorate.protection.choice import protection_of
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.rounds import Rounds
@@ -61,13 +62,14 @@ class StragglerPolicy:
     def of(cls, experiment: Experiment, method: Method) -> Self:
         """Return the policy of an experiment with this method."""
         rounds = experiment.rounds
+        limits = protection_of(experiment).limits
         has_later_rounds = bool(experiment.sites) and method.traits.trains and rounds.versions > 1
         start_waits = not has_later_rounds or bool(_against_early_start(experiment, method))
         return cls(
             rounds,
-            reuses_shares=experiment.has_running_sum and rounds.keep_latest,
-            sums_anew=bool(experiment.secure_aggregation) and not rounds.max_staleness,
-            goes_on_at_once=has_later_rounds and rounds.max_staleness > 0 and not experiment.may_end_anywhere,
+            reuses_shares=limits.keeps_shares and rounds.keep_latest,
+            sums_anew=limits.sums_anew,
+            goes_on_at_once=has_later_rounds and rounds.max_staleness > 0 and not limits.may_end_anywhere,
             opening=_opening(experiment, method),
             start_waits=start_waits,
             was_synchronous="synchronous" in experiment.legacy,
@@ -96,14 +98,9 @@ class StragglerPolicy:
 
 
 def _opening(experiment: Experiment, method: Method) -> Reason | None:
-    """Some later sums span their members' features, so one without an owner would isolate that owner's constants."""
-    from quorate.learning.privacy.routes import adds_own_noise  # noqa: PLC0415
-
-    if adds_own_noise(method, experiment):
-        return None
-    if experiment.is_protected and (method.traits.once or experiment.model.standardise):
-        return Reason.JOINT_START
-    return Reason.MOMENTS if method.traits.probes else None
+    """Why round 1 needs every owner; None if it does not."""
+    reasons = {"same owners": Reason.JOINT_START, "moments": Reason.MOMENTS, None: None}
+    return reasons[protection_of(experiment).opening(method)]
 
 
 def gains_by_restart(experiment: Experiment, policy: StragglerPolicy) -> bool:
@@ -112,16 +109,13 @@ def gains_by_restart(experiment: Experiment, policy: StragglerPolicy) -> bool:
 
 
 def _against_early_start(experiment: Experiment, method: Method) -> str:
-    """In a running sum, only the changes of the others' shares hide a late one. They are tiny after an early model."""
-    if experiment.may_restart:
+    """Why the rounds cannot begin while a site is still encoding; empty if they can."""
+    protection = protection_of(experiment)
+    if protection.limits.may_restart:
         return ""
     if opening := _opening(experiment, method):
         return opening.value
-    reasons = {
-        "the others would spend their privacy budget before it has had a say": experiment.has_only_noise,
-        "masks would hardly hide the first update of a late owner": experiment.secure_aggregation,
-    }
-    return first_reason(reasons)
+    return protection.obstacles.early_start
 
 
 def against_latest_models(
@@ -130,14 +124,12 @@ def against_latest_models(
     """Return why an owner's latest model cannot stand in for it; empty if it can."""
     rounds = experiment.rounds
     reasons = {
-        "masks hide each owner's model": experiment.secure_aggregation and not experiment.has_running_sum,
-        "with privacy, each update may count only once": experiment.privacy and not experiment.has_only_noise,
         f"method {experiment.method.name} cannot count an owner's update again": not method.takes_stand_ins,
         f"aggregator {experiment.aggregator.name} uses earlier updates in its own way": aggregator.recalls,
         "FedBuff and FedAsync have their own rules": rounds.refill == "at_arrival" or rounds.apply == "mix",
         "a transform mixes each update with earlier ones": any(transform.remembers for transform in transforms),
     }
-    return first_reason(reasons)
+    return protection_of(experiment).obstacles.latest_models or first_reason(reasons)
 
 
 def about_slow_sites(experiment: Experiment, method: Method) -> str:
@@ -152,11 +144,12 @@ def about_slow_sites(experiment: Experiment, method: Method) -> str:
 
 def _about_the_start(experiment: Experiment, method: Method) -> str:
     """What a site that is still encoding does to the run; empty if it simply joins later."""
-    if experiment.may_restart:
+    protection = protection_of(experiment)
+    if protection.limits.may_restart:
         return "If a site is late, the others get an early model. The training starts anew when it is ready."
     if not (experiment.sites and (reason := _against_early_start(experiment, method))):
         return ""
-    cure = "" if experiment.is_protected else "; with rounds.restart: true, it does not"
+    cure = "" if protection.obstacles.restart else "; with rounds.restart: true, it does not"
     return f"The start waits for every site to encode, because {reason}{cure}."
 
 
@@ -164,8 +157,8 @@ def _about_going_on(experiment: Experiment) -> str:
     rounds = experiment.rounds
     if not (rounds.keep_latest and rounds.max_staleness):
         return ""
-    cost = " If a site misses a masked sum, its updates can be estimated." if experiment.secure_aggregation else ""
-    return f"The others go on beside a slow site, whose latest model stays in the mean.{cost}"
+    cost = protection_of(experiment).phrases.missed_round
+    return f"The others go on beside a slow site, whose latest model stays in the mean. {cost}".rstrip()
 
 
 def _about_waiting(experiment: Experiment, method: Method, policy: StragglerPolicy, reason: Reason) -> str:
@@ -184,8 +177,6 @@ def _cure(experiment: Experiment, method: Method, reason: Reason) -> str:
     if reason is Reason.JOINT_START:
         key = "model.standardise: false" if experiment.model.standardise else "method fedclip"
         return f" If a site dies, the run pauses until it returns. With {key}, the others go on."
-    if reason is Reason.QUORUM or experiment.privacy or not method.averages_models:
+    if reason is Reason.QUORUM or not method.averages_models:
         return ""
-    if experiment.has_running_sum:
-        return " With rounds.keep_latest: true and a higher rounds.max_staleness, the others go on."
-    return " In a new run with secure_aggregation.running_sum: true and four or more sites, the others go on."
+    return f" {protection_of(experiment).phrases.whole_sum_cure}".rstrip()

@@ -9,14 +9,14 @@ from random import Random
 from typing import NamedTuple
 
 from quorate.infra import plugins
-from quorate.learning.privacy.routes import adds_own_noise
 from quorate.orchestrator.experiment import starting_model
-from quorate.orchestrator.experiment.adjustments import Adjustment, first_reason
+from quorate.orchestrator.experiment.adjustments import Adjustment, as_reason, first_reason
 from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Draft, leaves
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.presets import is_narrow, lacking
 from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy, gains_by_restart
+from quorate.protection.choice import protection_of
 from quorate.schemas.experiment import IMAGE_MODEL, Experiment, with_unset
 
 _PLAIN = Experiment.model_validate({"name": "x", "sites": ["x"], "method": {"name": "x"}, "secure_aggregation": True})
@@ -53,12 +53,12 @@ def find_discount(draft: Draft) -> Iterator[Adjustment]:
 def drop_restart(draft: Draft) -> Iterator[Change]:
     """Turn `rounds.restart` off if the run never starts anew."""
     e, rounds = draft.experiment, draft.experiment.rounds
-    if not e.may_restart:
+    if not draft.protection.limits.may_restart:
         return
     policy = StragglerPolicy.of(e, draft.method)
     reasons = {
         "a simulation has no sites to wait for": not e.sites,
-        "a private run cannot spend its budget twice": e.privacy,
+        **as_reason(draft.protection.obstacles.restart),
         f"method {e.method.name} needs no new start for a late site": not gains_by_restart(e, policy),
         f"rounds.floor is {rounds.floor}, so no site can be spared": len(e.sites or ()) <= rounds.floor,
         "rounds.quorum needs every owner that is asked": rounds.quorum >= rounds.in_flight,
@@ -69,10 +69,10 @@ def drop_restart(draft: Draft) -> Iterator[Change]:
 
 
 def drop_short_tasks(draft: Draft) -> Iterator[Change]:
-    """Turn `rounds.short_tasks` off in private and synchronous runs, and if nothing stands in for a slow owner."""
+    """Turn `rounds.short_tasks` off unless the protection allows it, and something stands in for a slow owner."""
     e, rounds = draft.experiment, draft.experiment.rounds
     reasons = {
-        "a private run keeps whole tasks": e.privacy,
+        **as_reason(draft.protection.obstacles.short_tasks),
         f"method {e.method.name} cannot count an owner's update again": not draft.method.takes_stand_ins,
         "rounds.quorum needs every owner that is asked": rounds.quorum >= rounds.in_flight,
         "rounds.keep_latest is off": not rounds.keep_latest,
@@ -105,15 +105,15 @@ def _for_method(draft: Draft) -> Iterator[_Unused]:
             yield _Unused(f"rounds.{key}", f"method {name} trains nothing")
     if method.traits.cached and not method.traits.mixed:
         yield _Unused("augment", f"method {name} trains on features, which are encoded only once")
-    if draft.experiment.privacy and not adds_own_noise(method, draft.experiment):
-        yield _Unused("secure_aggregation.max_value", "privacy bounds the updates itself")
+    for key, reason in draft.protection.unused_keys(method).items():
+        yield _Unused(key, reason)
     if not method.traits.needs_public:
         yield _Unused("public.name", f"method {name} uses no public images here")
 
 
 def _for_settings(e: Experiment) -> Iterator[_Unused]:
-    if not (e.sites and e.unit_privacy):
-        yield _Unused("evaluate.noisy_scores", "only sites with privacy per image or group add noise to their scores")
+    if reason := protection_of(e).obstacles.noisy_scores:
+        yield _Unused("evaluate.noisy_scores", reason)
     elif not e.evaluate.final:
         yield _Unused("evaluate.noisy_scores", "the last version is not evaluated")
     if not (e.evaluate.alone or e.evaluate.personal):

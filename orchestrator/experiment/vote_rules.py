@@ -20,9 +20,9 @@ from quorate.data.splitting.owners import Owners
 from quorate.infra.settings import Settings
 from quorate.infra.terminal.formatting import listed
 from quorate.learning.codecs.cvlc import Cvlc
-from quorate.orchestrator.experiment.label_rules import MOST_NAMED
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import read_owners
+from quorate.protection.label_rules import MOST_NAMED
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.messages import Description
 from quorate.schemas.names import reading
@@ -142,7 +142,7 @@ def _diluted(plan: Plan, voters: Sequence[Voter]) -> dict[str, int]:
         return {}
     labels = sorted({name for voter in voters for name in voter.classes})
     recorded = (_known_classes(Voter(voter.images, labels, voter.recorded)) for voter in voters)
-    least = plan.experiment.rounds.floor if plan.experiment.secure_aggregation else 1  # masks leave out the others
+    least = plan.experiment.rounds.floor if plan.protection.limits.guards_rare_labels else 1  # others are left out
     tally = _tally(plan, voters, recorded)
     return {name: count for name, count, share in tally if share < SMALL_SHARE and count >= least}
 

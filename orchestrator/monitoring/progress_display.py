@@ -417,7 +417,7 @@ class ProgressDisplay(LiveDisplay):
     def _stopped(self, version: int, facts: events.StoppedEvent) -> None:
         self.is_on_hold = facts.cause == Stop.ON_HOLD
         if self.is_on_hold:
-            model = held_model(is_protected=self.experiment.is_protected)
+            model = held_model(is_protected=bool(self.experiment.privacy or self.experiment.secure_aggregation))
             self._tell(f"{self._label(version)} scoring this version as {model}, while {self._absences()}")
         else:
             self._tell(f"{self._label(version)} this is the last version, because {facts.reason}")

@@ -13,7 +13,6 @@ from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment import preflight, refused_changes
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.experiment.refused_changes import cost_of_repeating
 from quorate.orchestrator.launching.run_names import numbered
 from quorate.orchestrator.service.spool import Job, Need, Service, Spool, Submission
 from quorate.orchestrator.storage import _used_names, more_versions
@@ -89,7 +88,7 @@ def _has_finished(job: Job, plan: Plan) -> str:
     said = "has already finished and trains nothing more"
     new_run = advise("leave out {} for a new run", Flag("name"))
     report = read_report(FOLDER / job.name / REPORT)
-    if cost := cost_of_repeating(plan.experiment, report.privacy):
+    if cost := plan.protection.cost_of_repeating(report.privacy):
         return advise("{}. Without {}, {}", said, Flag("name"), cost)
     can_grow = more_versions.keeps_sums(plan.experiment)
     longer = "add " + Flag("set", {"rounds.versions": 2 * plan.experiment.rounds.versions})
@@ -97,8 +96,8 @@ def _has_finished(job: Job, plan: Plan) -> str:
     if not (absent := sorted({one.site for one in missing if one.site and one.never_counted and not one.refused})):
         return f"{said}. To train more, " + (f"{longer}, or {new_run}" if can_grow else new_run)
     cure = new_run if preflight.needs_all_sites(plan) or not can_grow else f"{longer}, or {new_run}"
-    cost = f". Comparing the masked sums then exposes {listed(absent)}" if plan.experiment.secure_aggregation else ""
-    return f"{said}. To train with {listed(absent)} too, {cure}{cost}"
+    cost = plan.protection.phrases.late_sites.format(sites=listed(absent))
+    return f"{said}. To train with {listed(absent)} too, {cure}" + (f". {cost}" if cost else "")
 
 
 def _choose(spool: Spool, experiment: Experiment, name: str | None, need: Need | None, taken: Container[str]) -> Job:

@@ -95,7 +95,7 @@ def _grown(known: Experiment, asked: Experiment) -> Experiment:
     larger = {key: max(getattr(known.rounds, key), getattr(asked.rounds, key)) for key in growing}
     if (asked.rounds.tolerance or 0) < (known.rounds.tolerance or 0):
         larger["tolerance"] = asked.rounds.tolerance
-    if known.sites and not known.is_protected and asked.rounds.floor < known.rounds.floor:
+    if known.sites and "floor" not in known.protected_counts and asked.rounds.floor < known.rounds.floor:
         larger["floor"] = asked.rounds.floor
     return known.model_copy(update=changes | {"rounds": known.rounds.model_copy(update=larger)})
 

@@ -43,7 +43,6 @@ from quorate.orchestrator.experiment import _earlier_classes, capacity, prefligh
 from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.earlier_privacy import privacy_warnings, total_note
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.experiment.privacy_price import expected_price, private_data_warnings
 from quorate.orchestrator.experiment.renamed_classes import Holding, Renames
 from quorate.orchestrator.experiment.start_differences import Differences, start_warnings
 from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
@@ -51,6 +50,7 @@ from quorate.orchestrator.experiment.unused_keys import owner_count_warnings
 from quorate.orchestrator.monitoring.progress_display import backbone_name
 from quorate.orchestrator.outcome import untested
 from quorate.pixels import image_files
+from quorate.protection.price import expected_price, private_data_warnings
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import ConfigError, DataError

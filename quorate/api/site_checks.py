@@ -8,6 +8,7 @@ from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced, announced_objectives, announced_terms
 from quorate.infra.sites.status import SiteStatus, site_statuses
 from quorate.infra.terminal.formatting import listed
+from quorate.protection.choice import protection_of
 from quorate.schemas._site_classes import SiteClasses, lone_class_warnings, overview, unknown_class
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.disk_faults import DiskFault
@@ -93,7 +94,7 @@ def _compare_terms(
         if own.budget and site not in refusing:
             _compare_budget(experiment, site, own, findings)
     willing = len(experiment.sites or ()) - sum(site in certain for site in refusing)
-    if willing < min(experiment.fewest_at_start, len(experiment.sites or ())):
+    if willing < min(protection_of(experiment).limits.fewest_at_start, len(experiment.sites or ())):
         findings.problems += errors_of(refusing)
     else:
         findings.warnings += map(str, errors_of(refusing))

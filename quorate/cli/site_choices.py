@@ -98,7 +98,7 @@ def units_at(file: Path) -> "SiteUnits | None":
 
 
 def _price(units: "SiteUnits") -> str:
-    from quorate.orchestrator.experiment.privacy_price import rough_cost  # noqa: PLC0415
+    from quorate.protection.price import rough_cost  # noqa: PLC0415
 
     images = units.used
     if not images.classes:

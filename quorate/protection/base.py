@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
+from quorate.protection.demands import Obstacles, Phrases, Remark, RoundLimits
+from quorate.schemas.advice import Flag
+from quorate.schemas.base import Choice
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.method_profile import profile_of
+from quorate.schemas.rounds import counts_for
 
 if TYPE_CHECKING:
     from quorate.learning.method import Method
@@ -15,26 +21,14 @@ if TYPE_CHECKING:
     from quorate.protection.budget import Budget
     from quorate.protection.mechanism import Mechanism
     from quorate.protection.steps.masked_sum import KeyHolderLink
-    from quorate.schemas.messages import Task
-    from quorate.schemas.privacy import Enrolment, Instructions, SealedSeed
+    from quorate.schemas.messages import Description, Task
+    from quorate.schemas.privacy import Enrolment, Instructions, PrivacySpent, SealedSeed
 
+Values = dict[str, Any]
+"""Values of an experiment, by their dotted keys."""
 
-@dataclass(frozen=True)
-class RoundLimits:
-    """What a protection demands of the rounds. The engine's core knows nothing else of it."""
-
-    fewest_at_start: int  # the owners that a run needs to begin
-    may_end_anywhere: bool  # any version may be the last, so every evaluation must be complete
-    may_restart: bool  # the training may start anew when a late site is ready
-    scores_last_anew: bool  # a run that stops early evaluates its last version once more
-    parties: frozenset[str] = frozenset()  # those besides the sites without which no version can be made
-    counts_owner_once: bool = False  # a version has at most one update of each owner
-    keeps_shares: bool = False  # an owner's latest update stays in a sum from which nobody can take it
-    needs_all_moments: bool = False  # the opening rounds wait for every owner
-    passes_over_slow: bool = False  # no grace period is spent on an owner that was late for the last version
-    guards_rare_labels: bool = False  # a round stays open while too few of its owners record some label
-    ranks_versions: bool = True  # scores may choose the best version
-    lends_models: bool = True  # sites may score each other's own models
+Opening = Literal["same owners", "moments"]
+"""Why round 1 needs every owner: all later sums must have the same ones, or no later round takes their moments."""
 
 
 @dataclass(frozen=True)
@@ -42,6 +36,8 @@ class Protection(ABC):
     """What hides the owners' updates in the run of an experiment."""
 
     experiment: Experiment
+    lowest_default_floor: ClassVar[int] = 1
+    spares_one_owner: ClassVar[bool] = True  # whether the default quorum of a few owners is less than all
 
     @classmethod
     @abstractmethod
@@ -51,6 +47,52 @@ class Protection(ABC):
     @abstractmethod
     def mechanism(self, method: Method) -> Mechanism:
         """Return the owner's half and the coordinator's half for the updates of a method."""
+
+    # --- the defaults, in the order in which an experiment gets them
+
+    @property
+    def plain_method(self) -> Choice:
+        """The method whose best values the run takes."""
+        return self.experiment.method
+
+    def tuned(self, values: Values) -> Values:
+        """Return what holds under this protection of values that were tuned on exact updates and scores."""
+        return values
+
+    def tuned_params(self, params: Mapping[str, Any]) -> dict[str, Any]:
+        """Return those parameters of the method, by their bare names, whose tuned values hold under this protection."""
+        return {name: value for name, value in params.items() if self.tuned({f"method.params.{name}": value})}
+
+    def opening_defaults(self, method: Method, usual: Values) -> Values:
+        """Return the defaults for a method that asks for an opening round. usual: those without a protection."""
+        return self.tuned(usual)
+
+    def defaults(self, method: Method, best: Values) -> Values:
+        """Return the method's best values together with the protection's own."""
+        return best | {"rounds.restart": True}  # resolution takes it back if it is needless
+
+    def counts(self, method: Method, asked: int) -> dict[str, int]:
+        """Return the default `in_flight`, `quorum` and `floor` for rounds that would ask so many owners."""
+        counts = counts_for(asked, self.lowest_default_floor, spares_one=self.spares_one_owner)
+        if profile_of(self.plain_method.name).is_one_shot and not self.experiment.sites:
+            counts["quorum"] = asked
+        return counts
+
+    def floor_remarks(self, owners: int) -> Iterator[Remark]:
+        """Yield what is wrong with the default floor for so many owners; 0 if their number is not known."""
+        return iter(())
+
+    def with_own_method(self) -> tuple[Experiment, str]:
+        """Return the experiment with the method that really runs, and a note if that is another. Raises ConfigError."""
+        return self.experiment, ""
+
+    def settled_defaults(self, method: Method) -> Values:
+        """Return the defaults that can only be chosen when the method and its parameters are certain."""
+        return {}
+
+    def staleness_defaults(self, method: Method) -> Values:
+        """Return the defaults for late updates, when it is certain whether the run keeps the latest models."""
+        return {}
 
     # --- the rounds
 
@@ -75,6 +117,43 @@ class Protection(ABC):
         """How much noise a run takes, and how often an owner may take part; None without noise. Raises ConfigError."""
         return None
 
+    def opening(self, method: Method) -> Opening | None:
+        """Return why round 1 needs every owner; None if it does not.
+
+        Some later sums span their members' features, so one without an owner would isolate that owner's constants.
+        """
+        if self.limits.opens_jointly and (method.traits.once or self.experiment.model.standardise):
+            return "same owners"
+        return "moments" if method.traits.probes else None
+
+    def members(self, sites: Collection[Description]) -> frozenset[str]:
+        """Return the owners that every sum of a run with these sites must have; none if they may change."""
+        return frozenset()
+
+    def keeps_weights(self, method: Method) -> bool:
+        """Whether the owners' weights reach the coordinator. Otherwise all owners count alike."""
+        return True
+
+    def sends_constants_once(self, method: Method) -> bool:
+        """Whether what never changes at an owner may enter only the first sum."""
+        return False
+
+    @property
+    def makes_folds(self) -> bool:
+        """Whether the run cross-validates, or may do so with `use_all_labels: auto`."""
+        return bool(self.experiment.use_all_labels)
+
+    def sent_bytes(self, raw: int, *, is_wide: bool) -> int | None:
+        """Return the size of an update of `raw` bytes in float32 as it travels; None if the codec decides.
+
+        is_wide: it has numbers that need 64 bits as integers.
+        """
+        return None
+
+    def fetched_bytes(self, sent: int) -> int:
+        """Return how many bytes the coordinator must fetch to open updates of `sent` bytes each."""
+        return 0
+
     # --- the start
 
     def introduction(self, key_holder: KeyHolderLink) -> Instructions | None:
@@ -91,6 +170,28 @@ class Protection(ABC):
 
     # --- the checks of an experiment
 
+    @property
+    def obstacles(self) -> Obstacles:
+        """What it rules out, and why."""
+        return Obstacles()
+
+    @property
+    def phrases(self) -> Phrases:
+        """What it adds to messages."""
+        return Phrases()
+
+    def unused_keys(self, method: Method) -> Mapping[str, str]:
+        """Return its own keys that have no effect with this method, each with the reason."""
+        return {}
+
+    def param_warnings(self, method: Method) -> Iterator[str]:
+        """Yield a warning of each parameter of the method that it takes the effect from."""
+        return iter(())
+
+    def key_warnings(self) -> Iterator[str]:
+        """Yield a warning of each other key that it takes the effect from."""
+        return iter(())
+
     def conflicts(self, method: Method, selector: Selector) -> Iterator[str]:
         """Yield a sentence, with its cure, on each setting under which the protection would not hold."""
         return iter(())
@@ -98,3 +199,21 @@ class Protection(ABC):
     def warnings(self, method: Method) -> Iterator[str]:
         """Yield a sentence, with its cure, on each setting under which it costs more than it must."""
         return iter(())
+
+    # --- a second run
+
+    @property
+    def derived_keys(self) -> Mapping[str, str]:
+        """Its keys whose default follows from another key, each with that key."""
+        return {}
+
+    def refusal(self, message: str, asked: Experiment, keys: Sequence[str], spent: PrivacySpent | None) -> ConfigError:
+        """Return the error for a run that cannot go on with an experiment that differs in these keys.
+
+        message: says so. spent: by the run, if that is known.
+        """
+        return ConfigError(message, hint="choose another " + Flag("name"))
+
+    def cost_of_repeating(self, spent: PrivacySpent | None) -> str:
+        """Say what a second run of the experiment costs; empty unless its budget forbids more versions."""
+        return ""

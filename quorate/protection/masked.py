@@ -6,16 +6,28 @@ hands out only the sum of `rounds.floor` or more masks. The coordinator reads su
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from quorate.protection import steps
-from quorate.protection.base import Protection, RoundLimits
+from quorate.protection.base import Protection, Values
+from quorate.protection.demands import Obstacles, Phrases, Remark, RoundLimits
 from quorate.protection.mechanism import Arrivals, Coordinator, Job, Mechanism
+from quorate.schemas.causes import Stop
 from quorate.schemas.errors import CodecError, MaskRefused
-from quorate.schemas.messages import Rejected, Task
-from quorate.schemas.privacy import Enrolment, Instructions, SealedSeed, SecureAggregation, Terms
+from quorate.schemas.messages import Description, Rejected, Task
+from quorate.schemas.policy import FEWEST_ADAM_STEPS, MASKS_MIN_COUNT
+from quorate.schemas.privacy import (
+    MASKS_FROM,
+    MAX_IN_FLIGHT,
+    Enrolment,
+    Instructions,
+    SealedSeed,
+    SecureAggregation,
+    Terms,
+)
+from quorate.schemas.rounds import FLOOR, with_floor
 from quorate.schemas.waiting import KEY_HOLDER
 
 if TYPE_CHECKING:
@@ -46,6 +58,51 @@ def masks_of(experiment: Experiment) -> SecureAggregation:
 class Masked(Protection):
     """A protection with masks."""
 
+    lowest_default_floor = MASKS_FROM
+
+    def defaults(self, method: Method, best: Values) -> Values:
+        """It never restarts."""
+        return super().defaults(method, best) | {"rounds.restart": False}
+
+    def counts(self, method: Method, asked: int) -> dict[str, int]:
+        """The floor cannot change later, so it must also suit a run that gets more sites."""
+        asked = min(asked, MAX_IN_FLIGHT)
+        counts = super().counts(method, asked)
+        if method.takes_stand_ins and not masks_of(self.experiment).running_sum:
+            return with_floor(counts, min(asked, FLOOR))
+        return counts
+
+    def floor_remarks(self, owners: int) -> Iterator[Remark]:
+        """Refuse a sum of two if the run has owners for a larger one."""
+        rounds = self.experiment.rounds
+        if rounds.floor >= MASKS_FROM:
+            return
+        exposure = "in a masked sum of two, each owner can work out the other's update"
+        if max(owners, rounds.in_flight) >= MASKS_FROM:
+            cure = f"let rounds.quorum and in_flight be at least {MASKS_FROM}, or write rounds.floor: 2"
+            yield Remark(f"{exposure}; {cure}", is_refusal=True)
+        else:
+            yield Remark(f"{exposure} (for a new run, add a third owner)")
+
+    def settled_defaults(self, method: Method) -> Values:
+        """More epochs, if a running sum could show a site's one or two steps of Adam."""
+        epochs = {"method.params.epochs": FEWEST_ADAM_STEPS} if self._shows_few_steps(method.unwrapped) else {}
+        return super().settled_defaults(method) | epochs
+
+    def _shows_few_steps(self, method: Method) -> bool:
+        """The sites are not known yet, so the smallest possible one counts. Epochs through the tower cost too much."""
+        is_weighted = masks_of(self.experiment).running_sum and not method.weights_owners_equally
+        is_cheap = method.traits.cached and "epochs" in type(method.params).model_fields
+        if not (self.experiment.sites and is_weighted and is_cheap):
+            return False
+        return 0 < method.adam_steps(self.experiment, MASKS_MIN_COUNT) < FEWEST_ADAM_STEPS
+
+    def staleness_defaults(self, method: Method) -> Values:
+        """No update may be late if a sum would forget an owner that it lacks."""
+        rounds = self.experiment.rounds
+        is_kept = method.traits.incremental or rounds.keep_latest
+        return {"rounds.max_staleness": 0} if rounds.refill == "at_close" and not is_kept else {}
+
     @property
     def limits(self) -> RoundLimits:
         """It never restarts, because a second sum of the owners' constants would expose the late sites."""
@@ -57,11 +114,35 @@ class Masked(Protection):
             keeps_shares=masks_of(self.experiment).running_sum,
             guards_rare_labels=True,
             lends_models=False,
+            sums_anew=not self.experiment.rounds.max_staleness,
+            opens_jointly=True,
         )
 
     def fewest_in_version(self, method: Method) -> int:
         """The key holder unmasks no smaller sum."""
         return self.experiment.rounds.floor
+
+    def members(self, sites: Collection[Description]) -> frozenset[str]:
+        """All owners that train, if any site demands the same ones in every sum."""
+        if not any(site.same_members for site in sites):
+            return frozenset()
+        return frozenset(owner for site in sites for owner, split in site.clients.items() if split.weight)
+
+    def keeps_weights(self, method: Method) -> bool:
+        """Only a running sum is weighted."""
+        return masks_of(self.experiment).running_sum
+
+    def sends_constants_once(self, method: Method) -> bool:
+        """Two sums with different owners would show them."""
+        return bool(method.traits.has_constants)
+
+    def sent_bytes(self, raw: int, *, is_wide: bool) -> int:
+        """Each number becomes an integer, which no codec can pack."""
+        return 2 * raw if is_wide else raw
+
+    def fetched_bytes(self, sent: int) -> int:
+        """The key holder sends the sum of the masks, which is as large as an update."""
+        return sent
 
     def introduction(self, key_holder: KeyHolderLink) -> Instructions:
         """Name the key holder, so that a site can refuse it before it describes its data."""
@@ -82,6 +163,35 @@ class Masked(Protection):
 
     def _trial_terms(self, run: str) -> Terms:
         return Terms(run=run, threshold=self.experiment.rounds.floor, length=0)
+
+    @property
+    def obstacles(self) -> Obstacles:
+        """All that would single an owner out.
+
+        In a running sum, only the changes of the others' shares hide a late one. They are tiny after an early model.
+        """
+        found = replace(
+            super().obstacles,
+            restart=Stop.NO_SECOND_SUM.words(),
+            early_start="masks would hardly hide the first update of a late owner",
+        )
+        if masks_of(self.experiment).running_sum:
+            return found
+        return replace(found, latest_models="masks hide each owner's model")
+
+    @property
+    def phrases(self) -> Phrases:
+        """They warn of sums that differ in one site, and advise no lower floor."""
+        return Phrases(
+            floor_cure="add a site",
+            missed_round="If a site misses a masked sum, its updates can be estimated.",
+            late_sites="Comparing the masked sums then exposes {sites}",
+        )
+
+    def key_warnings(self) -> Iterator[str]:
+        """Of `rounds.restart`."""
+        if self.experiment.rounds.restart:
+            yield f"rounds.restart has no effect with masks, because {self.obstacles.restart} (leave it out)"
 
     def conflicts(self, method: Method, selector: Selector) -> Iterator[str]:
         """All that masked integers cannot do, after what any noise rules out."""

@@ -6,22 +6,33 @@ coordinator could choose them so that a sum shows a single update.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 from math import sqrt
 from typing import TYPE_CHECKING
 
-from quorate.protection.base import Protection, RoundLimits
-from quorate.protection.budget import Budget
+from quorate.protection.base import Protection, Values
+from quorate.protection.budget import Budget, another_run
+from quorate.protection.demands import Obstacles, RoundLimits
 from quorate.protection.mechanism import Coordinator, Job, Mechanism
+from quorate.schemas.advice import Flag, advise
+from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, Refused
-from quorate.schemas.privacy import Instructions, Privacy
+from quorate.schemas.privacy import Instructions, Privacy, PrivacySpent
+from quorate.schemas.rounds import with_floor
 
 if TYPE_CHECKING:
     from quorate.learning.method import Method
     from quorate.learning.orchestrator_plugins import Selector
     from quorate.schemas.experiment import Experiment
+
+NEED_EXACT_NUMBERS = frozenset(
+    {"evaluate.thresholds", "evaluate.test_share", "rounds.min_updates", "rounds.grace_s", "rounds.grace_factor"}
+)
+"""The keys whose tuned values do not hold with noise."""
+
+TRACK_ERROR = "method.params.track_error"
 
 
 def privacy_of(experiment: Experiment) -> Privacy:
@@ -32,6 +43,36 @@ def privacy_of(experiment: Experiment) -> Privacy:
 
 class Noised(Protection):
     """A protection with noise."""
+
+    spares_one_owner = False  # a sum is divided by the quorum, so a lower one would enlarge the steps and the noise
+
+    @property
+    def plain_method(self) -> Choice:
+        """A method and its private form have the same defaults, so either name gives the same run."""
+        name = self.experiment.method_profile.private_form_of
+        return Choice(name=name) if name else self.experiment.method
+
+    def tuned(self, values: Values) -> Values:
+        """The budget covers nothing that is chosen by scores or by the training error."""
+        kept = {key: value for key, value in values.items() if key not in NEED_EXACT_NUMBERS}
+        return kept | {TRACK_ERROR: False} if TRACK_ERROR in kept else kept
+
+    def defaults(self, method: Method, best: Values) -> Values:
+        """Scores get noise. There are no folds, so no data are too large for `use_all_labels`."""
+        values = super().defaults(method, best) | {"evaluate.noisy_scores": True}
+        if values.get("use_all_labels") is False:
+            values["use_all_labels"] = "auto"
+        return values
+
+    def counts(self, method: Method, asked: int) -> dict[str, int]:
+        """No site spends its budget alone."""
+        counts = super().counts(method, asked)
+        return with_floor(counts, max(counts["floor"], min(asked, 2)))
+
+    def settled_defaults(self, method: Method) -> Values:
+        """The budget covers no counts by class, so sites send none unless the experiment needs them."""
+        needs_counts = self.experiment.evaluate.counts_validation or self.experiment.data
+        return {} if needs_counts else {"evaluate.per_class": False}
 
     @property
     def limits(self) -> RoundLimits:
@@ -44,6 +85,7 @@ class Noised(Protection):
             needs_all_moments=True,
             ranks_versions=False,
             lends_models=False,
+            opens_jointly=True,
         )
 
     def fewest_in_version(self, method: Method) -> int:
@@ -54,6 +96,30 @@ class Noised(Protection):
     def budget(self) -> Budget:
         """That of the key `privacy`."""
         return Budget.of(privacy_of(self.experiment))
+
+    def keeps_weights(self, method: Method) -> bool:
+        """All noisy sums count alike."""
+        return False
+
+    @property
+    def makes_folds(self) -> bool:
+        """With `use_all_labels`, owners simply train on their validation images too."""
+        return False
+
+    @property
+    def obstacles(self) -> Obstacles:
+        """All that would use an update twice, or send exact numbers."""
+        return Obstacles(
+            restart="a private run cannot spend its budget twice",
+            short_tasks="a private run keeps whole tasks",
+            latest_models="with privacy, each update may count only once",
+            error_rate="evaluate.error_rate needs counts that owners do not send with privacy",
+            exact_moments="the privacy budget does not cover the exact moments of the features",
+        )
+
+    def unused_keys(self, method: Method) -> Mapping[str, str]:
+        """The bound of any masks."""
+        return {"secure_aggregation.max_value": "privacy bounds the updates itself"}
 
     def conflicts(self, method: Method, selector: Selector) -> Iterator[str]:
         """A budget that allows no update, and all that would let more out than the noise covers."""
@@ -70,6 +136,19 @@ class Noised(Protection):
         if len(self.experiment.sites or ()) > 1 == self.limits.fewest_at_start:
             cure = "to prevent it, set rounds.floor: 2"
             yield f"if the others stay away, one site spends its privacy budget alone ({cure})"
+
+    def refusal(self, message: str, asked: Experiment, keys: Sequence[str], spent: PrivacySpent | None) -> ConfigError:
+        """Add what the run has spent, and what another one would cost."""
+        privacy = privacy_of(self.experiment)
+        used = f"has spent {spent}" if spent else f"spends up to epsilon {privacy.epsilon:g}"
+        cost = another_run(privacy, asked.privacy, spent, at_sites=bool(self.experiment.sites))
+        hint = advise("with another {}, {}", Flag("name"), cost)
+        return ConfigError(f"{message}: it {used}{self.why_fixed(asked, keys)}", hint=hint)
+
+    def why_fixed(self, asked: Experiment, keys: Sequence[str]) -> str:
+        """Return the end of a refusal, if it is the budget that forbids a change of these keys."""
+        changes_budget = any(key.partition(".")[0] == "privacy" for key in keys)
+        return ", and its budget and noise were set when it began" if changes_budget else ""
 
 
 class NoisyUpdates(Mechanism):

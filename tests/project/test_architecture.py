@@ -84,8 +84,8 @@ LONGEST_FUNCTION = 40  # statements, so that writing one on each line costs noth
 
 CORE = "orchestrator.engine.core"
 PURE = (
-    CORE, "schemas", "infra.timer_queue", "infra.terminal.formatting", "protection.base", "protection.choice",
-    "orchestrator.experiment.label_rules", "orchestrator.experiment.straggler_policy",
+    CORE, "schemas", "infra.timer_queue", "infra.terminal.formatting", "protection.choice", "protection.demands",
+    "protection.label_rules", "orchestrator.experiment.straggler_policy",
     "__future__", "abc", "bisect", "collections", "dataclasses", "enum", "functools", "itertools", "math", "random",
     "statistics", "typing",
 )  # fmt: skip

@@ -36,7 +36,8 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 def shortened(example: str) -> dict[str, Any]:
     """Changes that leave an example only the clients that its plugins need."""
     planned = plan(read_example(example, most=3))
-    count = max(planned.aggregator.least, 3 if planned.experiment.is_protected else 2)
+    is_protected = planned.experiment.privacy or planned.experiment.secure_aggregation
+    count = max(planned.aggregator.least, 3 if is_protected else 2)
     clients = [*sorted(planned.method.named), *(f"owner-{i}" for i in range(count))]
     file = table(Path("images"), client=lambda i: clients[i % len(clients)])
     return {

@@ -166,7 +166,8 @@ def test_a_run_that_cannot_keep_models_refuses_the_key_and_waits_only_with_prote
         joint(**changes)
     experiment = joint({"versions": 8, "min_updates": 1}, **changes)
     assert not experiment.rounds.keep_latest
-    assert ("Each round waits for the slowest site" in said(experiment)) == experiment.is_protected
+    is_protected = bool(experiment.privacy or experiment.secure_aggregation)
+    assert ("Each round waits for the slowest site" in said(experiment)) == is_protected
     forced = experiment.model_copy(update={"rounds": experiment.rounds.model_copy(update={"keep_latest": True})})
     with pytest.raises(ConfigError, match=reason):
         plan(forced)

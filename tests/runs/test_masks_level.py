@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from quorate.orchestrator.experiment import label_rules
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.protection import label_rules
 from quorate.protection.steps.masks import seal
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms

@@ -3,6 +3,7 @@
 import pytest
 
 from quorate.orchestrator.storage import kept_versions
+from quorate.protection.choice import protection_of
 from quorate.reports import run_screen
 from quorate.reports.html import data, page
 from quorate.reports.run_catalog import saved_timeline
@@ -58,7 +59,8 @@ def spent(sites, site):
 @pytest.mark.parametrize(("count", "quorum", "floor", "at_start"), [(2, 2, 1, 2), (3, 2, 2, 2), (8, 6, 2, 4)])
 def test_the_counts_spare_a_site_and_the_start_needs_half(count, quorum, floor, at_start):
     made = private([f"site{n}" for n in range(count)])
-    assert (made.rounds.quorum, made.rounds.floor, made.fewest_at_start) == (quorum, floor, at_start)
+    assert (made.rounds.quorum, made.rounds.floor) == (quorum, floor)
+    assert protection_of(made).limits.fewest_at_start == at_start
 
 
 def test_shared_noise_keeps_the_floor_for_which_the_shares_are_sized():

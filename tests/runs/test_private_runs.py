@@ -12,7 +12,7 @@ from quorate.api import site_checks
 from quorate.api.findings import Findings
 from quorate.infra.sites.status import SiteStatus
 from quorate.orchestrator.experiment.preflight import read_owners
-from quorate.orchestrator.experiment.privacy_price import expected_price
+from quorate.protection.price import expected_price
 from quorate.reports import _result, next_steps
 from quorate.schemas.events import StartedEvent
 from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores

@@ -7,6 +7,7 @@ import pytest
 
 from quorate import ConfigError
 from quorate.orchestrator.audit.event_rules import History
+from quorate.protection.choice import protection_of
 from quorate.protection.steps import share
 from tests.support.four_sites import FOUR, GOALS, IMAGES, NARROW, four, images, joint, sites
 from tests.support.hospitals import SITES, Trouble, assert_sites_survive_crashes
@@ -117,12 +118,12 @@ def test_a_crash_neither_loses_a_share_nor_counts_it_twice(images, tmp_path, swe
 def test_masks_have_a_running_sum_unless_it_is_turned_off(masks, floor, goes_on):
     experiment = masked(secure_aggregation=masks)
     assert (experiment.rounds.floor, experiment.rounds.keep_latest) == (floor, goes_on)
-    assert experiment.has_running_sum == goes_on
+    assert protection_of(experiment).limits.keeps_shares == goes_on
 
 
 @pytest.mark.parametrize("changes", [{"method": "logistic"}, {"privacy": {"epsilon": 3, "unit": "client"}}])
 def test_a_running_sum_is_off_or_refused_where_it_cannot_work(changes):
-    assert not masked(**changes).has_running_sum
+    assert not protection_of(masked(**changes)).limits.keeps_shares
     with pytest.raises(ConfigError, match=r"leave out secure_aggregation\.running_sum"):
         plan(masked(secure_aggregation={"running_sum": True}, **changes))
 

@@ -10,9 +10,9 @@ from quorate.api import checks
 from quorate.api.findings import Findings
 from quorate.infra.sites.status import SiteStatus
 from quorate.orchestrator.experiment.preflight import read_owners
-from quorate.orchestrator.experiment.privacy_price import expected_price
 from quorate.orchestrator.service import overview
 from quorate.protection.accounting import cost_of, epsilon_of
+from quorate.protection.price import expected_price
 from quorate.schemas import waiting
 from quorate.schemas.disclosure import AT_NOISE, DISCLOSURES
 from quorate.schemas.site_terms import SiteTerms

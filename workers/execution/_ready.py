@@ -38,7 +38,7 @@ class Ready:
     def allowed_label(self, update: Update, private: BlobRef | None, site: Site | None) -> Label:
         """The label as it may leave. In a run with privacy or masks, the pool sends only what a site would."""
         label, experiment = self.label(update, private), self.client.setting.experiment
-        if not (site or experiment.is_protected):
+        if not (site or experiment.privacy or experiment.secure_aggregation):
             return label
         policy = site.data.policy if site else None
         allowed = listed_for_training(experiment.model_dump(mode="json"), policy, update.metrics)

@@ -140,7 +140,8 @@ class Gate:
     def upload(self, key: str, data: bytes) -> None:
         """Record a blob that is about to be uploaded. An update with privacy is charged. Raises Refused."""
         experiment, what = self._experiment, UPLOADS.get(self._facts["kind"], "update")
-        if what == "own_model" and (experiment.is_protected or not self.site.policy.share_own_model):
+        is_protected = experiment.privacy or experiment.secure_aggregation
+        if what == "own_model" and (is_protected or not self.site.policy.share_own_model):
             raise Refused("this site does not send its own model")
         if what != "update":
             self._record(what, key, data, content=json.loads(data) if what == "description" else {})

@@ -42,7 +42,7 @@ def of_experiment(experiment: Experiment, *, is_enrolled: bool) -> Iterator[Refu
         hint = "invite a key holder, and let it send each site the output of `quorate key-holder enrol SITE`"
         yield Refused("this site is not enrolled, so the coordinator might hold the key to its masks", hint=hint)
     yield from _of_sites(experiment.sites or ())
-    if experiment.method_profile.tunes_tower and not experiment.has_running_sum:
+    if experiment.method_profile.tunes_tower and not _has_running_sum(experiment):
         hint = "set secure_aggregation.running_sum: true"
         yield Refused("a sum of class shares with equal weights can show this site's images per class", hint=hint)
 
@@ -89,7 +89,9 @@ def _of_steps(experiment: Experiment, method: "Method", owners: Sequence["Owner"
 def _weighting(experiment: Experiment, method: "Method") -> Weighting:
     """How the owners count in the run's sums."""
     sums_images = method.traits.incremental or method.traits.clips
-    return "images" if sums_images or (experiment.has_running_sum and not method.weights_owners_equally) else "uniform"
+    return (
+        "images" if sums_images or (_has_running_sum(experiment) and not method.weights_owners_equally) else "uniform"
+    )
 
 
 def _digest(experiment: Experiment, owners: Sequence["Owner"]) -> str:
@@ -174,3 +176,7 @@ def _changes(earlier: MaskedSum | None, new: MaskedSum, run: str) -> Iterator[st
         yield f"This site's images or labels in the sums are not those of run {run}"
         yield "Another split or seed changes them too"
         yield "The difference of the sums shows what has changed, even a single image with its label"
+
+
+def _has_running_sum(experiment: Experiment) -> bool:
+    return bool(experiment.secure_aggregation and experiment.secure_aggregation.running_sum)

@@ -16,10 +16,11 @@ def summary(request: ApprovalRequest, site: SiteData, unit: str = "") -> dict[st
     """The lines by their headings. They may hold text of the coordinator. unit: that of the run here, in words."""
     experiment = request.experiment
     sends_images = bool(site.endpoints) and b"://" in canonical(experiment)
-    keeps_model = experiment.is_protected or experiment.evaluate.all_images or experiment.objective == "captions"
+    is_protected = experiment.privacy or experiment.secure_aggregation
+    keeps_model = is_protected or experiment.evaluate.all_images or experiment.objective == "captions"
     sends_model = site.policy.share_own_model and not keeps_model
     bare = [name for name, is_sent in (("your images", sends_images), ("your own model", sends_model)) if is_sent]
-    exception = "; but none for the images" if sends_images and experiment.is_protected else ""
+    exception = "; but none for the images" if sends_images and is_protected else ""
     return {
         "Run": f"{request.run}, with {', '.join(experiment.sites or ('this site',))}",
         "Asks you to": _task(experiment, site),

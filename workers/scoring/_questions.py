@@ -17,6 +17,7 @@ from quorate.compute.lasting_threads import side_by_side
 from quorate.learning.linear.own_model import Head, OutOfTime
 from quorate.learning.linear.personal_model import folder_name
 from quorate.learning.method import Examples
+from quorate.protection.choice import protection_of
 from quorate.schemas.messages import _MOST_VISITING, _OWN_MODEL, ClientResult, ClientSlot
 from quorate.schemas.scores._paired import Asked, Paired
 from quorate.workers.execution.task_inputs import TaskInputs
@@ -41,7 +42,8 @@ class Questions:
         self._trained = [s for s in self.task.clients if s.client in clients and len(clients[s.client].train)]
         self._is_balanced = self.setting.experiment.evaluate.score != "accuracy"
         self._has_shared_model = not (inputs.method.has_personal_models or inputs.method.traits.mixed)
-        is_allowed = self.site and self.site.data.policy.share_own_model and not self.setting.experiment.is_protected
+        may_lend = protection_of(self.setting.experiment).limits.lends_models
+        is_allowed = self.site and self.site.data.policy.share_own_model and may_lend
         self._may_share = bool(is_allowed) and self._has_shared_model
 
     def ask(self, most: int) -> None:

@@ -22,6 +22,7 @@ from quorate.learning.linear.visitors import can_mix, is_scored_as_visitor
 from quorate.learning.pipeline import of_method
 from quorate.learning.privacy.private_head import has_rare_class
 from quorate.learning.training import one_thread
+from quorate.protection.choice import protection_of
 from quorate.schemas.disclosure import DOUBT, VISITOR_COUNTS
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Experiment
@@ -192,7 +193,7 @@ class Evaluator:
     @property
     def _may_be_last(self) -> bool:
         """Whether the run may end with this version. One that can stop early decides that after the evaluation."""
-        may_stop = self.inputs.age > 0 and self._experiment.may_end_anywhere
+        may_stop = self.inputs.age > 0 and protection_of(self._experiment).limits.may_end_anywhere
         return may_stop or self.inputs.has_last_version or not self.inputs.method.traits.trains
 
     @property

@@ -11,7 +11,7 @@ from quorate.orchestrator.engine.core.mode import NO_DEMAND, Demand
 from quorate.orchestrator.engine.core.round_rule import Progress, share
 from quorate.orchestrator.engine.core.short_tasks import too_slow
 from quorate.orchestrator.engine.core.state import RunState
-from quorate.orchestrator.experiment.label_rules import exposed_labels
+from quorate.protection.label_rules import exposed_labels
 from quorate.schemas.decisions import Closed
 from quorate.schemas.errors import AggregationError
 from quorate.schemas.messages import ALL

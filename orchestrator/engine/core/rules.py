@@ -9,8 +9,8 @@ from random import Random
 from typing import TYPE_CHECKING, Protocol
 
 from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy
-from quorate.protection.base import RoundLimits
 from quorate.protection.choice import protection_of
+from quorate.protection.demands import RoundLimits
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import OpenTask

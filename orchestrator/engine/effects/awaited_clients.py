@@ -152,7 +152,8 @@ def _on_hold(state: RunState, now: float) -> Event:
     work = _why_idle(state, now) | _work_by_site(state)
     until = max(status.until if status.name == "silent" else inf for status in statuses.values())
     who = [_doing(site, work.get(site, "not ready yet")) for site in statuses]
-    is_protected = state.rules.experiment.is_protected
+    experiment = state.rules.experiment
+    is_protected = bool(experiment.privacy or experiment.secure_aggregation)
     return _waiting(who, statuses, now, state.version, until, on_hold=True, is_protected=is_protected)
 
 

@@ -14,9 +14,10 @@ from quorate.orchestrator.engine.effects.events import described_facts, first_wa
 from quorate.orchestrator.engine.effects.first_estimate import checked_estimate
 from quorate.orchestrator.engine.effects.first_state import read_first_state
 from quorate.orchestrator.engine.effects.increments import with_width
-from quorate.orchestrator.experiment import fold_rules, label_rules, starting_model
+from quorate.orchestrator.experiment import fold_rules, starting_model
 from quorate.orchestrator.experiment.earlier_privacy import earlier_guarantee, privacy_warnings, total_note
 from quorate.orchestrator.experiment.renamed_classes import Renames
+from quorate.protection import label_rules
 from quorate.schemas.advice import for_caller
 from quorate.schemas.errors import ConfigError, RunFailed
 from quorate.schemas.experiment import Setting

@@ -17,8 +17,8 @@ from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.engine.effects.events import adapters, late_site_warnings, site_facts
 from quorate.orchestrator.engine.effects.protected_rounds import after_trial
 from quorate.orchestrator.engine.effects.versions import Versions
-from quorate.orchestrator.experiment.label_rules import against_late_site
 from quorate.orchestrator.storage import keys
+from quorate.protection.label_rules import against_late_site
 from quorate.schemas.decisions import Joined
 from quorate.schemas.errors import BlobCorrupt, BlobMissing
 from quorate.schemas.messages import BlobRef, Description, Manifest, TaskFailure

@@ -18,7 +18,7 @@ from quorate.orchestrator.engine.core.start import start_of
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.engine.core.stragglers import joining_sites
 from quorate.orchestrator.engine.modes import Setup
-from quorate.orchestrator.experiment.label_rules import against_late_site
+from quorate.protection.label_rules import against_late_site
 from quorate.schemas.decisions import Closed
 from quorate.schemas.run_records import Restart
 

@@ -36,12 +36,12 @@ from quorate.infra.plugins import is_outside, load
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.models._image_model_names import image_model_params
 from quorate.models._recommended import pinned
-from quorate.orchestrator.experiment.best_settings import TEST_SHARE, Setup, Size, best_settings
+from quorate.orchestrator.experiment.best_settings import Setup, Size, best_settings
 from quorate.orchestrator.experiment.fitting_backbone import DOWNLOAD, fitting_backbone
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import HUB_NAME, IMAGE_MODEL, PUBLISHED_BACKBONES, Data, Model
+from quorate.schemas.experiment import HUB_NAME, IMAGE_MODEL, PUBLISHED_BACKBONES, TEST_SHARE, Data, Model
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.objective import DEFAULT_METHODS, Objective
 from quorate.schemas.validation_errors import shorten

@@ -12,7 +12,7 @@ Numbers of images, classes and scores leave unmasked, unless the site's policy w
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import astuple
+from dataclasses import astuple, replace
 from functools import partial
 from math import sqrt
 from typing import TYPE_CHECKING
@@ -22,10 +22,13 @@ from quorate.protection.masked import BoundedSums, Masked, masks_of
 from quorate.protection.mechanism import Arrivals, Coordinator, Job, Mechanism, Opened, Outgoing, Protected
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.privacy import LEVELS, Enrolment, SealedSeed, Terms
+from quorate.schemas.splits import FOLDS_ISOLATE
 
 if TYPE_CHECKING:
     from quorate.compute.tensors import Tensors
     from quorate.learning.method import Method, State
+    from quorate.protection.base import Values
+    from quorate.protection.demands import Obstacles, Phrases
     from quorate.protection.steps.masks import Summand
     from quorate.protection.steps.share import Share
     from quorate.protection.steps.wide import WideScale
@@ -51,6 +54,25 @@ class Masks(Masked):
     def trial_seeds(self, task: Task, owners: Sequence[str], enrolment: Enrolment | None) -> tuple[SealedSeed, ...]:
         """None, because a first update that is refused costs no budget."""
         return ()
+
+    def defaults(self, method: Method, best: Values) -> Values:
+        """A mean of models is kept as a running sum."""
+        running_sum = {"secure_aggregation.running_sum": True} if method.averages_models else {}
+        return super().defaults(method, best) | running_sum
+
+    @property
+    def obstacles(self) -> Obstacles:
+        """Also folds."""
+        return replace(super().obstacles, folds=FOLDS_ISOLATE)
+
+    @property
+    def phrases(self) -> Phrases:
+        """With a running sum, the others can go on beside a slow site."""
+        if masks_of(self.experiment).running_sum:
+            cure = "With rounds.keep_latest: true and a higher rounds.max_staleness, the others go on."
+        else:
+            cure = "In a new run with secure_aggregation.running_sum: true and four or more sites, the others go on."
+        return replace(super().phrases, whole_sum_cure=cure)
 
 
 class ExactSums(BoundedSums):

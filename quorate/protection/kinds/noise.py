@@ -17,29 +17,38 @@ classes that its file lists. At another level, these numbers and its classes lea
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from math import sqrt
 from typing import TYPE_CHECKING
 
+from quorate.infra import plugins
+from quorate.infra.terminal.formatting import counted
 from quorate.protection import steps
-from quorate.protection.base import RoundLimits
+from quorate.protection.base import Opening, Values
+from quorate.protection.budget import another_run
+from quorate.protection.demands import Obstacles, RoundLimits
 from quorate.protection.mechanism import Answers, Arrivals, Coordinator, Job, Mechanism, Opened, Outgoing, Protected
 from quorate.protection.noised import Noised, NoisyUpdates, privacy_of
-from quorate.schemas.errors import Refused
+from quorate.schemas.base import Choice
+from quorate.schemas.errors import ConfigError, Refused
+from quorate.schemas.experiment import PUBLISHED_BACKBONES, TEST_SHARE, Experiment, with_default
 from quorate.schemas.messages import Rejected
-from quorate.schemas.privacy import LEVELS
+from quorate.schemas.privacy import LEVELS, MAX_PARTICIPATIONS, PrivacySpent, unit_word
+from quorate.schemas.rounds import PROPORTIONAL_GRACE, counts_for
 
 if TYPE_CHECKING:
     from quorate.compute.tensors import Tensors
     from quorate.learning.method import Client, Method, Update
     from quorate.learning.orchestrator_plugins import Selector
     from quorate.protection.mechanism import Sent
-    from quorate.schemas.experiment import Experiment
 
 FEW_VERSIONS = 10
 """With fewer, the steps of a private head are so long that they may overshoot."""
+
+STEP_PARAMS = frozenset({"method.params.lr", "method.params.optimiser", "method.params.epochs"})
+"""Noisy steps follow from the noise, so they take no tuned values for these keys."""
 
 STEPS_PER_SIGMA = 64
 """How finely a sum over images is rounded for a mask, after it got its noise. The rounding then only adds noise.
@@ -61,10 +70,78 @@ class PerUnit(Noised):
 
     def mechanism(self, method: Method) -> Mechanism:
         """That of the method's route. If it has none, `NoisySums` refuses its tasks."""
+        of_sums, of_steps = self.routes
+        return (of_steps if self.takes_noisy_steps(method) else of_sums)(self.experiment, method)
+
+    @staticmethod
+    def takes_noisy_steps(method: Method) -> bool:
+        """Whether the method takes the second route. It loads torch."""
         from quorate.learning.privacy.routes import takes_noisy_steps  # noqa: PLC0415
 
-        of_sums, of_steps = self.routes
-        return (of_steps if takes_noisy_steps(method) else of_sums)(self.experiment, method)
+        return takes_noisy_steps(method)
+
+    def tuned(self, values: Values) -> Values:
+        """Also without those for the local steps."""
+        return {key: value for key, value in super().tuned(values).items() if key not in STEP_PARAMS}
+
+    def opening_defaults(self, method: Method, usual: Values) -> Values:
+        """Noisy steps have a noisy opening with any backbone, unless it would take the only version."""
+        if not self.takes_noisy_steps(method):
+            return super().opening_defaults(method, usual)
+        rounds = self.experiment.rounds
+        return {"model.standardise": rounds.versions > 1 or "versions" not in rounds.model_fields_set}
+
+    def defaults(self, method: Method, best: Values) -> Values:
+        """Nothing is chosen on validation images."""
+        is_published = self.experiment.model.backbone.name in PUBLISHED_BACKBONES
+        return super().defaults(method, best) | (TEST_SHARE if is_published else {})
+
+    def with_own_method(self) -> tuple[Experiment, str]:
+        """The name of a method stands for its private form, and the budget is for all versions."""
+        experiment = self.experiment
+        participations = min(max(1, experiment.rounds.versions), MAX_PARTICIPATIONS)
+        privacy = with_default(privacy_of(experiment), "participations", participations)
+        method = self._private_form()
+        private = experiment.model_copy(update={"method": method, "privacy": privacy})
+        if method.name == experiment.method.name:
+            return private, ""
+        form = f"method {experiment.method.name} runs in its private form, {method.name}"
+        return private, f"with privacy per {unit_word(privacy.unit)}, {form}"
+
+    def _private_form(self) -> Choice:
+        """The method that clips each unit in place of the experiment's, or else that one. Raises ConfigError."""
+        method = self.experiment.method
+        if not (other := plugins.load("quorate.learning.methods", method).per_unit):
+            return method
+        if method.params.keys() - {"class_weight"}:
+            unit = unit_word(privacy_of(self.experiment).unit)
+            message = f"with privacy per {unit}, method {other} takes the place of {method.name}"
+            raise ConfigError(message, hint="leave out method.params, except for class_weight")
+        return Choice(name=other, params=method.params)
+
+    def opening(self, method: Method) -> Opening | None:
+        """With noisy steps, each owner's moments are private by themselves."""
+        return None if self.takes_noisy_steps(method) else super().opening(method)
+
+    @property
+    def obstacles(self) -> Obstacles:
+        """Also a split without the validation images that the run needs. Only sites have noisy scores."""
+        found = replace(super().obstacles, test_share="without use_all_labels, a private run keeps validation images")
+        if self.experiment.evaluate.error_rate:
+            found = replace(found, all_labels="with privacy, evaluate.error_rate needs validation images")
+        return replace(found, noisy_scores="") if self.experiment.sites else found
+
+    def unused_keys(self, method: Method) -> Mapping[str, str]:
+        """The update of noisy steps has no bound of its own."""
+        return {} if self.takes_noisy_steps(method) else super().unused_keys(method)
+
+    def param_warnings(self, method: Method) -> Iterator[str]:
+        """Of those that noisy steps ignore. A method from outside may mean something else by them."""
+        from quorate.learning.recipe_warnings import noisy_step_warnings  # noqa: PLC0415
+        from quorate.learning.unused_params import is_bundled  # noqa: PLC0415
+
+        if self.takes_noisy_steps(method) and is_bundled(method.unwrapped):
+            yield from noisy_step_warnings(method.params)
 
     def conflicts(self, method: Method, selector: Selector) -> Iterator[str]:
         """First of all, an objective or a method that can take neither route."""
@@ -81,6 +158,24 @@ class PerUnit(Noised):
         if method.traits.trains and 0 < self.experiment.rounds.versions < FEW_VERSIONS:
             yield "so few versions cost the same epsilon, and can spoil the model (leave out rounds.versions)"
 
+    @property
+    def derived_keys(self) -> Mapping[str, str]:
+        """The budget is for all versions."""
+        return {"privacy.participations": "rounds.versions"}
+
+    def why_fixed(self, asked: Experiment, keys: Sequence[str]) -> str:
+        """The budget also fixes the number of versions."""
+        if "rounds.versions" not in keys:
+            return super().why_fixed(asked, keys)
+        participations = privacy_of(self.experiment).participations
+        more = ", so more would exceed the budget" if asked.rounds.versions > participations else ""
+        return f", and its noise was set for {counted(participations, 'version')} when it began{more}"
+
+    def cost_of_repeating(self, spent: PrivacySpent | None) -> str:
+        """The same budget once more."""
+        privacy = privacy_of(self.experiment)
+        return another_run(privacy, privacy, spent, at_sites=bool(self.experiment.sites))
+
 
 class Noise(PerUnit):
     """Each owner adds all the noise, so no update needs another one."""
@@ -95,6 +190,18 @@ class Noise(PerUnit):
         """Both send their updates in the clear."""
         return NoisySums, NoisySteps
 
+    def defaults(self, method: Method, best: Values) -> Values:
+        """Versions cost budget, so a slow or late owner counts in more than half of them."""
+        rounds = self.experiment.rounds
+        versions = rounds.versions if "versions" in rounds.model_fields_set else best["rounds.versions"]
+        grace = PROPORTIONAL_GRACE if self.experiment.sites else {}
+        return super().defaults(method, best) | {"rounds.min_updates": versions // 2 + 1} | grace
+
+    def counts(self, method: Method, asked: int) -> dict[str, int]:
+        """A round spares a slow owner if two others are left. The run outlives all but two, or one of a pair."""
+        quorum = max(counts_for(asked)["quorum"], min(asked, 2))
+        return {"in_flight": asked, "quorum": quorum, "floor": max(1, min(asked - 1, 2))}
+
     @property
     def limits(self) -> RoundLimits:
         """A run may go on with fewer owners than would be worth a budget at its start."""
@@ -106,6 +213,16 @@ class Noise(PerUnit):
     def fewest_in_version(self, method: Method) -> int:
         """A variant of the model may have a single owner."""
         return 0 if method.traits.groups else super().fewest_in_version(method)
+
+    def keeps_weights(self, method: Method) -> bool:
+        """An update of noisy steps has a noisy count as its weight."""
+        return self.takes_noisy_steps(method)
+
+    @property
+    def obstacles(self) -> Obstacles:
+        """An update is private by itself, so it may count again."""
+        early_start = "the others would spend their privacy budget before it has had a say"
+        return replace(super().obstacles, latest_models="", early_start=early_start)
 
 
 class UnitUpdates(NoisyUpdates):

@@ -26,6 +26,7 @@ from quorate.schemas.privacy import LEVELS, AdaptiveClip, Instructions
 if TYPE_CHECKING:
     from quorate.compute.tensors import Tensors
     from quorate.learning.method import Method
+    from quorate.protection.demands import Obstacles, RoundLimits
     from quorate.schemas.experiment import Experiment
 
 CLIP = "privacy/clip"
@@ -48,6 +49,16 @@ class NoisePerOwner(Noised):
     def mechanism(self, method: Method) -> ClippedUpdates:
         """The same for every method."""
         return ClippedUpdates(self.experiment, method)
+
+    @property
+    def limits(self) -> RoundLimits:
+        """Each sum is divided by `rounds.quorum`."""
+        return replace(super().limits, needs_quorum=True)
+
+    @property
+    def obstacles(self) -> Obstacles:
+        """Also learning from the validation images."""
+        return replace(super().obstacles, all_labels="privacy allows it only per image or group")
 
     def warnings(self, method: Method) -> Iterator[str]:
         """Also of noise that may outweigh the updates."""

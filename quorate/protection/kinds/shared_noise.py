@@ -23,6 +23,7 @@ from quorate.protection.kinds.noise import NoisySteps, NoisySums, PerUnit
 from quorate.protection.masked import BoundedSums, Masked, MaskedSums, invalid_sum
 from quorate.protection.mechanism import Arrivals, Coordinator, Job, Opened, Outgoing, Protected
 from quorate.schemas.privacy import MASKS_FROM, MAX_IN_FLIGHT, Terms
+from quorate.schemas.rounds import with_floor
 
 if TYPE_CHECKING:
     from quorate.compute.tensors import Tensors
@@ -42,6 +43,13 @@ class SharedNoise(Masked, PerUnit):
     def routes(self) -> tuple[type[NoisySums], type[NoisySteps]]:
         """Both mask their updates."""
         return MaskedNoisySums, MaskedNoisySteps
+
+    def counts(self, method: Method, asked: int) -> dict[str, int]:
+        """Parts of the noise must suffice in a sum of `floor`. Sparing a fifth of the owners adds at most 12 %."""
+        counts = super().counts(method, asked)
+        if self.takes_noisy_steps(method):
+            return counts
+        return with_floor(counts, counts["in_flight"] - counts["in_flight"] // 5)
 
     def warnings(self, method: Method) -> Iterator[str]:
         """Also of parts of the noise that are sized for a much smaller sum than the usual one."""

@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from quorate.orchestrator.engine.core import actions, facts
 from quorate.orchestrator.engine.core.actions import Wait, WaitCause
+from quorate.protection.choice import protection_of
 from quorate.protection.steps.share import stamp
 from quorate.schemas.decisions import Asked, Closed, DecisionHeader, Paused, Postponed, Refined, Resent
 from quorate.schemas.run_records import home
@@ -132,7 +133,7 @@ class Audit:
             self._check_floor(clients, closed.version)
         self._check_members(clients)
         self._note_contributions(clients, before)
-        if self.experiment.has_running_sum:
+        if protection_of(self.experiment).limits.keeps_shares:
             self._check_shares(replaced)
         self.merges[closed.group].append(commit.version)
 
@@ -174,7 +175,7 @@ class Audit:
         """An unprotected round that could ask fewer owners than its floor closes when all of them have answered."""
         rounds = self.experiment.rounds
         floor = rounds.floor
-        if self.experiment.is_protected:
+        if self.experiment.privacy or self.experiment.secure_aggregation:
             require(len(set(clients)) == len(clients), "an owner is twice in a protected sum")
         elif rounds.refill == "at_close":
             floor = max(1, min(floor, self.asked[version]))

@@ -5,6 +5,7 @@ from quorate.orchestrator.engine.core.actions import Admit, CheckRefinement, Reg
 from quorate.orchestrator.engine.effects.context import Effects
 from quorate.orchestrator.engine.effects.running_sum import RESTARTED
 from quorate.orchestrator.engine.effects.versions import Versions
+from quorate.protection.choice import protection_of
 from quorate.protection.steps.share import REPLACES
 from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Closed, Joined, Refined, Sent
@@ -38,7 +39,7 @@ class MadeUpRounds(Effects):
         }
 
     def _load(self, _):
-        if self.state.rules.experiment.has_running_sum:
+        if protection_of(self.state.rules.experiment).limits.keeps_shares:
             self.running_sum = StampSum(self.state, self.world)
 
     # --- tasks and their answers

@@ -16,7 +16,7 @@ from quorate.infra.access.permissions import inbox
 from quorate.infra.sites import gateway, joining
 from quorate.infra.sites.certificates import check_certificate
 from quorate.infra.sites.invitation import read_invitation
-from quorate.orchestrator.experiment.privacy_price import rough_cost
+from quorate.protection.price import rough_cost
 from quorate.schemas.disclosure import DISCLOSURES, MOST_REVEALING, Kind, disclosures
 from quorate.schemas.policy import WHAT_OTHERS_LEARN
 from quorate.workers.governance.site_file import read_site_file

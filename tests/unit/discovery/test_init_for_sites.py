@@ -8,6 +8,7 @@ from quorate import ConfigError
 from quorate.cli import _init_for_sites
 from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.orchestrator.experiment.fold_rules import against_auto
+from quorate.protection.choice import protection_of
 from quorate.protection.key_holder_client import invited_limit
 from tests.support.joined_sites import REDIS, join, keys, written
 from tests.support.product import plan, read_experiment
@@ -88,7 +89,7 @@ def test_another_method_asks_all_sites_or_is_refused(keys):
     assert command("init", "--method", "centralised").exception.exit_code == 2 and not Path("joint.yaml").exists()
     joint, _ = written("--method", "fedclip")
     assert (joint.method.name, joint.rounds.in_flight, joint.rounds.floor) == ("fedclip", 3, 3)
-    assert joint.has_running_sum and joint.rounds.tolerance and joint.rounds.keep_latest
+    assert protection_of(joint).limits.keeps_shares and joint.rounds.tolerance and joint.rounds.keep_latest
     assert joint.method.params == {"preset": "narrow", "hidden": "auto", "track_error": True}
     assert joint.model.inner_blocks
 
@@ -153,7 +154,8 @@ def four_masked(keys):
 def test_four_masked_sites_get_narrow_fedclip_and_learn_when_logistic_is_better(four_masked):
     joint, said = written()
     assert (joint.method.name, joint.method.params["preset"]) == ("fedclip", "narrow")
-    assert joint.has_running_sum and (joint.rounds.in_flight, joint.rounds.quorum, joint.rounds.floor) == (4, 3, 3)
+    assert protection_of(joint).limits.keeps_shares
+    assert (joint.rounds.in_flight, joint.rounds.quorum, joint.rounds.floor) == (4, 3, 3)
     for text in (said, Path("joint.yaml").read_text()):
         assert "classes, logistic" in text and "wait for every site" in text
     assert "--method logistic --force" in said

@@ -4,6 +4,7 @@ import pytest
 
 from quorate import ConfigError
 from quorate.orchestrator.run import continues
+from quorate.protection.choice import protection_of
 from quorate.workers.governance.approvals import experiment_hash
 from tests.support.hospitals import BACKBONE
 from tests.support.product import Experiment, canonical, plan, read
@@ -58,6 +59,6 @@ def test_a_run_that_gets_more_sites_goes_on_without_a_restart():
 def test_with_masks_the_key_is_off_and_a_written_one_only_warns(method):
     masked = {"method": method, "secure_aggregation": True}
     unset, written = resolved(masked), resolved(masked, restart=True)
-    assert not unset.rounds.restart and not written.may_restart
+    assert not unset.rounds.restart and not protection_of(written).limits.may_restart
     assert [any("rounds.restart" in said for said in plan(e).warnings) for e in (unset, written)] == [False, True]
     assert continues(written, unset)
