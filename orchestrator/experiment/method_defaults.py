@@ -12,6 +12,7 @@ from quorate.learning.method import Method
 from quorate.learning.methods._local import LocalTraining
 from quorate.learning.model_design import LINEAR, designs
 from quorate.learning.opening import can_open
+from quorate.learning.subclasses import SERVER_HOOKS, replaced_hooks
 from quorate.learning.unused_params import is_bundled
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.best_settings import (
@@ -156,8 +157,9 @@ def _has_default_steps(method: Method, written: Choice) -> bool:
 
 
 def _asks_for_opening(method: Method) -> bool:
-    """A class from outside may rely on the backbone's own features, so it does not inherit that wish."""
-    return can_open(method) and (is_bundled(method) or "traits" in vars(type(method)))
+    """A class from outside may rely on the backbone's own features, unless it changes only the server's half."""
+    is_meant = is_bundled(method) or "traits" in vars(type(method)) or replaced_hooks(method) <= SERVER_HOOKS
+    return can_open(method) and is_meant
 
 
 def _after_earlier_model(best: dict[str, Any], file: str) -> dict[str, Any]:

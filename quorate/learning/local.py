@@ -31,7 +31,8 @@ class Fit:
     """What `LocalMethod.local` returns.
 
     module: the incoming model; each owner trains a copy. recipe: optimiser, loss, batches and epochs.
-    penalty: model in training -> scalar, added to the loss of each batch.
+    penalty: model in training -> scalar, added to the loss of each batch. Under noise, it sees only the parameters,
+    and nothing that `forward` has kept.
     """
 
     module: nn.Module

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from quorate.learning.local import LocalMethod
 from quorate.learning.method import Method
 from quorate.learning.orchestrator_plugins import Selector
-from quorate.learning.privacy.routes import adds_own_noise, clips_each_unit, own_training_hooks, takes_noisy_steps
+from quorate.learning.privacy.routes import adds_own_noise, clips_each_unit, takes_noisy_steps, unsafe_hooks
 from quorate.learning.unused_params import is_bundled
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.names import joined
@@ -32,9 +32,9 @@ def with_units(e: Experiment, privacy: Privacy, method: Method) -> Iterator[str]
 
 def _without_route(method: Method) -> str:
     """Why a method can neither clip nor take noisy steps, and the cure."""
-    if not is_bundled(method) and (hooks := own_training_hooks(method)):
+    if not is_bundled(method) and (hooks := unsafe_hooks(method)):
         own = joined([f"`{hook}`" for hook in hooks], None)
-        return f"reads the images in its own {own}; inherit from LocalMethod, and write only `local`"
+        return f"has its own {own}, for which Quorate cannot vouch; inherit from LocalMethod, and write `local`"
     return f"{_against_steps(method)}; use logistic, fedclip, or fedavg with an adapter on frozen features"
 
 

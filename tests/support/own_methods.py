@@ -95,11 +95,33 @@ class Unclipped(ClippedLogistic):
         return replace(update, tensors={name: 100 * t for name, t in update.tensors.items()})
 
 
+class OwnHead(ClippedLogistic):
+    """The bundled `train` would show this model all images at once."""
+
+    def build(self, setting, group, generator):
+        return nn.Sequential(nn.BatchNorm1d(setting.dim), super().build(setting, group, generator))
+
+
+class Pools(FedClip):
+    traits = Traits(pools=True)
+
+
+class OwnGate(FedClip):
+    def build(self, setting, group, generator):
+        return Shifted(setting)
+
+    def local(self, setting, group, incoming):
+        return Fit(self.restore(setting, group, incoming), Recipe())
+
+
 class HalfSteps(FedClip):
     """It changes only the server's half."""
 
+    class Params(FedClip.Params):
+        factor: float = 0.5
+
     def merge(self, state, folded, server_lr):
-        return super().merge(state, folded, server_lr / 2)
+        return super().merge(state, folded, server_lr * self.params.factor)
 
 
 class ClaimsNoisyState(PerAda):

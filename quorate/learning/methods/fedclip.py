@@ -252,5 +252,5 @@ def _local_recipe(method: FedClip, setting: Setting) -> Recipe:
     """The method's recipe, adjusted to the features if its steps are automatic."""
     if not method.params.is_automatic(setting.experiment):
         return method.recipe
-    written = Recipe(**method.params.model_dump(exclude={"preset", *NARROW_PARAMS}, exclude_none=True))
+    written = Recipe(**method.params.model_dump(include=set(Recipe.model_fields), exclude_none=True))
     return for_gate(written if setting.is_standardised else method.recipe, setting)  # the presets are for a wide gate

@@ -2,11 +2,13 @@
 
 An update leaves as masked integers, beside its seed, sealed for the key holder. Its weight is 1, or in a running sum
 the owner's number of training images. The method's metrics stay behind. The coordinator reads only sums of
-`rounds.floor` or more updates, but these are exact: a sum can show whether an image was used, and a comparison of sums
-can single an owner out.
+`rounds.floor` or more updates, if the key holder is another party; only an enrolled site checks that. The sums are
+exact, and may include moments and test images. One can show whether an image was used, and a comparison of sums can
+single an owner out.
 
-Numbers of images, classes and scores leave unmasked, unless the site's policy withholds them. A site at the level
-`masks` withholds its small counts, and demands the same owners in every sum (`workers.governance.masks`).
+Each owner's classes, exact numbers of images and scores leave unmasked, by default with confusion matrices. Without a
+`min_count`, histograms leave too, which can show one test image's score. A site at the level `masks` withholds scores
+with small counts, refuses a run if an owner has too few images, and demands the same owners in every sum.
 """
 
 from __future__ import annotations
@@ -124,7 +126,7 @@ class ExactSums(BoundedSums):
         if not (self.has_running_sum and told.weight_unit):
             return None
         replaces = outgoing.owner in told.in_sum and bool(outgoing.kept)
-        return steps.share.Share(job.task.base, outgoing.update.weight / told.weight_unit, replaces)
+        return steps.share.Share(job.task.base, self._weight(outgoing) / told.weight_unit, replaces)
 
     def step(self, scale: WideScale | None, share: Share | None, name: str) -> float:
         """Return what the masked integer 1 stands for in a tensor of the update, before it is weighted."""

@@ -1,17 +1,19 @@
 """Noise for each patient or image: `privacy` without `secure_aggregation`, as sites at the level `noise` demand.
 
-An update leaves unmasked, but is private by itself. No *unit*, a patient or an image, moves it by more than the
-clipping norm, and the owner adds all the noise. It takes one of two routes:
+An update leaves unmasked, but is private by itself. No *unit*, a patient or an image, adds more than the clipping norm
+to any sum, and the owner adds all the noise. A method takes one of two `learning.privacy.routes`, or is refused:
 
-- A method that clips, such as `logistic`, sends its sums with noise, and the weight 1.
-- Any other takes noisy steps. It sends the change of its model, and a noisy count of its units as its weight.
+- One that clips, such as `logistic`, sends its sums with noise, and the weight 1.
+- One with noisy steps sends only what follows from noisy sums: usually the change of its model, in an opening a sum of
+  embeddings, and with `fedmd` scores of public images. Its weight is a noisy count of the units, or 1.
 
-Neither has metrics. Only Quorate's own code reads the images on these routes (`learning.privacy.routes`).
+Neither has metrics. A model from outside sees one image at a time, and Quorate clips and noises its gradient.
 A site records each update before it leaves, and repeats it if it is asked the same again.
 
 No exact score leaves a site. With `evaluate.noisy_scores`, noisy counts of its right and wrong answers do, once
 (`workers.privacy.noisy_counts`). A site at the level `noise` also keeps its exact numbers of images, and names only the
-classes that its file lists. At another level, these numbers and its classes leave as they are.
+classes that its file lists. At another level, exact counts, classes, recorded labels and progress leave too, outside
+epsilon. Nothing hides that a site takes part, or how long it works, which shows roughly how many images it has.
 """
 
 from __future__ import annotations

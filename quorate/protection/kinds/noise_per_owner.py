@@ -6,8 +6,9 @@ The method trains as usual. The owner clips its whole update to `privacy.clip`, 
 - Without masks, each owner adds all the noise, and the coordinator reads each noisy update.
 - With masks, each adds a part, so that `rounds.floor` parts make the whole, and the coordinator reads only their sum.
 
-The noise covers only the updates. Exact numbers of images, classes and scores leave as in a run without it, so sites at
-the level `noise` refuse this protection.
+The coordinator names the norm and the noise, and counts the participations. A site checks neither, and draws new noise
+if it is asked again. Exact numbers of images, classes and scores still leave, and epsilon does not cover them. So sites
+at the level `noise` refuse this protection.
 """
 
 from __future__ import annotations

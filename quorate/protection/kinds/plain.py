@@ -1,8 +1,11 @@
 """No protection: a run with neither `privacy` nor `secure_aggregation`, as sites at the level `none` allow.
 
-Each owner's update leaves as the method has made it, with its weight and metrics. Exact counts and scores leave too,
-unless the site's policy withholds them. An update can show whether an image was used, and its label.
+Each update leaves unmasked, after the run's transforms and its codec, with its weight and metrics. It may hold moments
+of the features and, with `use_all_labels`, sums of test images. It can show whether an image was used, and its label.
 The coordinator reads every single update, and the run's aggregator folds them.
+
+Exact counts and scores leave too, unless the site's policy withholds them. With `share_own_model`, linear models of an
+owner's images also go to other sites.
 """
 
 from __future__ import annotations

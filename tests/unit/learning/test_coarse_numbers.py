@@ -35,7 +35,7 @@ def on_its_way(tensor, name=NAME, incremental=False, privacy=None, **told):
     rounds = {"quorum": 3, "floor": 3}
     asked = experiment(sites=("a", "b", "c"), secure_aggregation=masks, privacy=privacy, rounds=rounds)
     mechanism = mechanism_for(asked, incremental=incremental, once=(NAME,))
-    return mechanism, job_with(Instructions(**told)), Outgoing("a", Update({name: tensor}, 3.0), 1)
+    return mechanism, job_with(Instructions(**told)), Outgoing("a", Update({name: tensor}, 3.0), 3)
 
 
 def filled(tensor, owner="a", **others):

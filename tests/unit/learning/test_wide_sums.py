@@ -39,7 +39,7 @@ def masked(scale):
 
 def send(holder, client, update, scale):
     job = job_with(Instructions(public_key=holder.public_key(), weight_unit=scale.weight_unit))
-    outgoing = Outgoing(client, Update(update, scale.weight_unit or 1.0), 1)
+    outgoing = Outgoing(client, Update(update, scale.weight_unit or 1.0), scale.weight_unit or 1)
     return client, "t", masked(scale).protect(job, outgoing).tensors
 
 

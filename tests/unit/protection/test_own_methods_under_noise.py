@@ -4,6 +4,7 @@ import pytest
 import torch
 
 from quorate import ConfigError
+from quorate.api.functions import read
 from quorate.learning.privacy.routes import takes_noisy_steps, vouched_traits
 from quorate.protection.choice import protection_of
 from quorate.schemas.errors import Refused
@@ -25,6 +26,8 @@ LEAKING = {
     "WeighsExactly": "`train`",
     "ExactSums": "",
     "Unclipped": "`train`",
+    "OwnHead": "`build`",
+    "Pools": "",
 }
 
 
@@ -51,7 +54,7 @@ def test_an_owner_refuses_it_too(name, has_masks):
         protection_of(asked).mechanism(made(name)).check(JOB)
 
 
-@pytest.mark.parametrize("name", ["PlainSteps", "HalfSteps"])
+@pytest.mark.parametrize("name", ["PlainSteps", "HalfSteps", "OwnGate"])
 def test_the_images_of_a_method_without_its_own_training_reach_its_update_only_through_the_noise(name):
     checked = plan(experiment(method=named(name), privacy=PRIVACY, model={"standardise": False}))
     of = setting(checked.experiment)
@@ -79,3 +82,9 @@ def test_a_subclass_takes_no_route_that_its_parameters_rule_out():
 def test_a_subclass_cannot_declare_an_exact_personal_model_private():
     method = made("ClaimsNoisyState")
     assert takes_noisy_steps(method) and not vouched_traits(method).noisy_state
+
+
+@pytest.mark.parametrize(("name", "inherits"), [("HalfSteps", True), ("OwnGate", False)])
+def test_only_another_server_half_inherits_standardised_features(name, inherits):
+    asked = read({"sites": ["a", "b"], "method": named(name)}, "r", {})
+    assert asked.model.standardise == inherits
