@@ -16,7 +16,6 @@ from quorate.orchestrator.storage.keys import valid_run_name
 from quorate.orchestrator.storage.run_folder import FOLDER
 from quorate.orchestrator.storage.snapshots import split_version
 from quorate.reports import next_steps, run_screen, site_results, timeline_text
-from quorate.reports.html.file import write_page
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.errors import ConfigError, RunFailed, SettingsError
 from quorate.schemas.events import StartedEvent, first
@@ -157,6 +156,8 @@ def _round(timeline: RunTimeline, version: int) -> TimelineRound:
 
 
 def _write_page(catalog: RunCatalog, name: str, path: Path, pictures: str | None) -> None:
+    from quorate.reports.html.file import write_page  # noqa: PLC0415
+
     promise(path)
     events = catalog.events(name)
     if pictures is None:

@@ -14,7 +14,7 @@ from quorate.infra.terminal import formatting
 from quorate.infra.terminal.formatting import echo, print_error, print_warning
 from quorate.orchestrator.monitoring.actions import HERE, Action, actions
 from quorate.orchestrator.service.spool import Spool
-from quorate.reports import _descent, site_results, site_runs
+from quorate.reports import site_results, site_runs
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.advice import Command, advise
 from quorate.schemas.disk_faults import DiskFault
@@ -103,6 +103,8 @@ def _print_runs(asking: list[site_runs.OpenRun], to_do: list[Action], *, is_site
 
 
 def _print_holders(catalog: RunCatalog, owner: str, *, as_json: bool) -> None:
+    from quorate.reports import _descent  # noqa: PLC0415
+
     known = _descent.lineages(catalog, print_error)
     found = dict(_descent.holders(known, owner))
     if as_json:
