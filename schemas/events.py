@@ -18,7 +18,7 @@ from quorate.schemas.migrations import behaviours
 from quorate.schemas.names import first_names
 from quorate.schemas.policy import Level
 from quorate.schemas.presets import has_narrow_preset
-from quorate.schemas.privacy import SPLIT_NUMBERS, Guarantee, PrivacySpent, unit_word
+from quorate.schemas.privacy import Guarantee, PrivacySpent
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.class_changes import ClassChanges
 from quorate.schemas.scores.headline import Headline
@@ -138,34 +138,9 @@ class StartedEvent(Facts):
         return bool(is_wide and is_masked and rounds.get("versions"))
 
     @property
-    def protection(self) -> str:
-        """A sentence on secure aggregation and differential privacy; empty if the run has neither."""
-        return self.protection_in_words(with_budget=True)
-
-    def protection_in_words(self, *, with_budget: bool) -> str:
-        """The same, with or without the epsilon and delta that the run has promised."""
-        if self.has_split_numbers:
-            return f"updates are masked, but scores are not, and this run {SPLIT_NUMBERS}"
-        if self.has_coarse_numbers:
-            return f"updates are masked, but scores are not, and this run rounded its numbers, so {COARSE_NUMBERS}"
-        is_masked, privacy = self.experiment.get("secure_aggregation"), self.experiment.get("privacy")
-        if not privacy:
-            return "updates are masked, but scores are not, and sums can show if an image was used" if is_masked else ""
-        budget = f" (epsilon {privacy['epsilon']:g}, delta {privacy['delta']:g})" if with_budget else ""
-        if (unit := privacy.get("unit", "client")) != "client":
-            masked = ", and updates are masked" if is_masked else ""
-            scores = "sites keep their scores" if self.experiment.get("sites") else "the scores shown are not private"
-            if self.experiment.get("evaluate", {}).get("noisy_scores"):
-                scores = "sites send only noisy scores"
-            if self.site:
-                scores = "the scores shown and this site's own models are not private"
-            unit = "image file" if unit == "image" else unit_word(unit)  # a picture may have been compressed again
-            what = "this run" if self.experiment.get("start_from") else "the model"
-            return f"{what} is private for each {unit}{budget}{masked}; {scores}"
-        private = f"the model is private{budget}"
-        if self.experiment.get("start_from"):
-            private = f"the noise{budget} covers this run and not the earlier model of start_from"
-        return f"updates are masked, and {private}" if is_masked else f"{private}, but updates are not masked"
+    def is_private_copy(self) -> bool:
+        """Whether this is a site's copy of a run with noise. The site's own figures in it are exact."""
+        return bool(self.site and self.experiment.get("privacy"))
 
 
 class DescribedEvent(Owners):

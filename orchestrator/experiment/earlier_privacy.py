@@ -5,7 +5,8 @@ from contextlib import suppress
 
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.storage import _lineage, whole_privacy
+from quorate.orchestrator.storage import _lineage
+from quorate.protection.budget import composed
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import Ancestor
 from quorate.schemas.experiment import Experiment
@@ -24,7 +25,7 @@ def earlier_guarantee(experiment: Experiment) -> Guarantee | None:
 def total_note(experiment: Experiment) -> str:
     """Return the total in words; empty unless all these runs are known to be private, with the same unit."""
     privacy = experiment.privacy
-    total = privacy and whole_privacy.composed(earlier_guarantee(experiment), privacy)
+    total = privacy and composed(earlier_guarantee(experiment), privacy)
     if not (privacy and total):
         return ""
     return (

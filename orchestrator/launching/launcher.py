@@ -36,6 +36,7 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.keys import valid_run_name
 from quorate.protection import key_holder_client
 from quorate.protection.budget import another_run
+from quorate.protection.choice import protection_of
 from quorate.schemas.advice import Command, Flag, advise, joined
 from quorate.schemas.errors import (
     BlobCorrupt,
@@ -234,7 +235,7 @@ def _ended(runtime: Runtime, name: str, experiment: Experiment) -> str:
             hint = f"its sums are deleted, so only a new run with start_from: {name} goes on"
         if status == "finished" and experiment.privacy and experiment.privacy.is_per_unit:
             spent = runs.spent_so_far(Commits(name, runtime.blobs))
-            cost = another_run(experiment.privacy, experiment.privacy, spent, at_sites=bool(experiment.sites))
+            cost = protection_of(experiment).cost_of_repeating(spent)
             hint = advise("with another {}, {}", Flag("name"), cost)
         elif status == "finished" and experiment.privacy and not is_cleared:
             hint += ", but only while its owners have privacy budget left"

@@ -19,6 +19,7 @@ from quorate.infra import activity
 from quorate.infra.terminal.formatting import counted, duration, listed, percent, plain, print_lines
 from quorate.infra.terminal.status_line import LiveDisplay
 from quorate.orchestrator.monitoring.time_left import TimeLeft, versions_after
+from quorate.protection.choice import promise_of
 from quorate.schemas import events
 from quorate.schemas._site_classes import overview
 from quorate.schemas.advice import Command
@@ -345,8 +346,8 @@ class ProgressDisplay(LiveDisplay):
     def _started(self, facts: events.StartedEvent) -> None:
         e = self.experiment
         self._tell(f"run {self.run}: {e.method.name} on {backbone_name(e)}, seed {e.seed}")
-        if facts.protection:
-            self._tell(facts.protection)
+        if promise := promise_of(facts):
+            self._tell(promise)
         if e.sites:
             self._tell(f"asking {self._names(e.sites, 'sites')} what data they have")
 

@@ -11,19 +11,11 @@ from pathlib import Path
 
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
-from quorate.protection.accounting import cost_of, epsilon_of
+from quorate.protection.budget import composed
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import Ancestor, ClosedEvent, ContinuedEvent, StartedEvent, first, of_type
-from quorate.schemas.privacy import Guarantee, Privacy, PrivacySpent
+from quorate.schemas.privacy import Guarantee, PrivacySpent
 from quorate.schemas.run_records import Event
-
-
-def composed(earlier: Guarantee | None, own: Guarantee | Privacy | PrivacySpent) -> Guarantee | None:
-    """Return the guarantee of both together, at the delta of the later one. Gaussian releases compose exactly."""
-    if earlier is None or earlier.unit != own.unit:
-        return None
-    cost = cost_of(earlier.epsilon, earlier.delta) + cost_of(own.epsilon, own.delta)
-    return Guarantee(epsilon=epsilon_of(cost, own.delta), delta=own.delta, unit=own.unit)
 
 
 def with_earlier(spent: PrivacySpent | None, events: Sequence[Event]) -> PrivacySpent | None:

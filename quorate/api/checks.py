@@ -50,6 +50,7 @@ from quorate.orchestrator.experiment.unused_keys import owner_count_warnings
 from quorate.orchestrator.monitoring.progress_display import backbone_name
 from quorate.orchestrator.outcome import untested
 from quorate.pixels import image_files
+from quorate.protection.choice import protection_of
 from quorate.protection.price import expected_price, private_data_warnings
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.disclosure import disclosures
@@ -57,7 +58,6 @@ from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.objective import FEWEST_CLASSES, IN_WORDS
 from quorate.schemas.policy import Policy
-from quorate.schemas.privacy import unit_word
 from quorate.schemas.scores.class_changes import EarlierClasses
 from quorate.schemas.scores.untested import Gaps, SiteTest, Untested
 from quorate.schemas.splits import EarlierRun
@@ -229,9 +229,7 @@ def _check_size(plan: Plan, owners: Owners, environment: Settings, findings: Fin
 
 
 def _protection(experiment: Experiment) -> str:
-    privacy = experiment.privacy
-    parts = [f"privacy per {unit_word(privacy.unit)} (epsilon {privacy.epsilon:g})"] if privacy else []
-    parts += ["masked updates"] if experiment.secure_aggregation else []
+    parts = protection_of(experiment).phrases.parts
     return f", with {' and '.join(parts)}" if parts else ""
 
 

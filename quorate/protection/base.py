@@ -7,10 +7,11 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
-from quorate.protection.demands import Obstacles, Phrases, Remark, RoundLimits
+from quorate.protection.demands import Account, Obstacles, Phrases, Remark, RoundLimits, RunFacts
 from quorate.schemas.advice import Flag
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.events import StartedEvent
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.rounds import counts_for
@@ -199,6 +200,16 @@ class Protection(ABC):
     def warnings(self, method: Method) -> Iterator[str]:
         """Yield a sentence, with its cure, on each setting under which it costs more than it must."""
         return iter(())
+
+    # --- the report
+
+    def promise(self, started: StartedEvent, *, with_budget: bool = True) -> str:
+        """Say in one line what is protected and what is not; empty if nothing is. with_budget: name the epsilon."""
+        return ""
+
+    def account(self, run: RunFacts) -> Account:
+        """Return what a report says of it."""
+        return Account()
 
     # --- a second run
 

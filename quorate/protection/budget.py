@@ -10,7 +10,7 @@ from math import ceil, sqrt
 
 from quorate.protection.accounting import cost_of, epsilon, epsilon_of, least_noise
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.privacy import Privacy, PrivacySpent
+from quorate.schemas.privacy import Guarantee, Privacy, PrivacySpent
 
 MARGIN = 1 + 1e-6
 """A calibrated noise is raised by this factor, so that rounding cannot carry epsilon over the budget."""
@@ -60,6 +60,14 @@ def another_run(first: Privacy, second: Privacy | None, spent: PrivacySpent | No
     if at_sites and first.is_per_unit:
         said += f"; a site without `accounting: exact` charges {first.epsilon + second.epsilon:g}"
     return said
+
+
+def composed(earlier: Guarantee | None, own: Guarantee | Privacy | PrivacySpent) -> Guarantee | None:
+    """Return the guarantee of both together, at the delta of the later one. Gaussian releases compose exactly."""
+    if earlier is None or earlier.unit != own.unit:
+        return None
+    cost = cost_of(earlier.epsilon, earlier.delta) + cost_of(own.epsilon, own.delta)
+    return Guarantee(epsilon=epsilon_of(cost, own.delta), delta=own.delta, unit=own.unit)
 
 
 def group_epsilon(spent: PrivacySpent, norms: float) -> float:

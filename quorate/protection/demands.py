@@ -1,6 +1,15 @@
 """The records in which a protection answers. The defaults are those of a run without any."""
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from quorate.schemas.events import StartedEvent
+from quorate.schemas.privacy import PrivacySpent
+
+NO_GUARANTEE = (
+    "An update can reveal something about the images it was trained on, and so can the model. It comes with no "
+    "guarantee such as differential privacy."
+)
 
 
 @dataclass(frozen=True)
@@ -48,6 +57,11 @@ class Phrases:
     missed_round: str = ""  # a sentence on what it costs a site that the others go on without it
     whole_sum_cure: str = ""  # a sentence on how the others could go on, if each sum needs every owner
     late_sites: str = ""  # a sentence on what it costs `{sites}` to join after the end, without its full stop
+    labels: tuple[str, ...] = ()  # its parts with their numbers, for a table of runs
+    parts: tuple[str, ...] = ()  # the same for a sentence, each to follow "with"
+    equal_weights: str = ""  # a sentence that says so, if it takes away the weights that the owners would have
+    spends_again: str = ""  # a clause, with its leading "and", on what it costs to train an experiment once more
+    chance: str = ""  # a clause on why two runs of one experiment and seed differ
 
 
 @dataclass(frozen=True)
@@ -56,3 +70,33 @@ class Remark:
 
     text: str
     is_refusal: bool = False
+
+
+@dataclass(frozen=True)
+class RunFacts:
+    """What a journal says of a run, besides its experiment."""
+
+    started: StartedEvent
+    spent: PrivacySpent | None = None  # a site's copy does not know it
+    owners_by_site: Mapping[str, int] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Account:
+    """The sentences of a report on the protection of its run. The defaults are those of a run without any."""
+
+    # --- the first screen
+    simulation: str = "This simulation adds no noise. Real sites will, by default."  # only if the run was one
+    effect: tuple[str, ...] = ()  # what hid the updates, in plain words
+    details: tuple[str, ...] = ()  # more of that, where there is room
+    newcomers: str = ""  # what it costs `{sites}` that the run of `start_from` lacked them
+
+    # --- the section on privacy
+    sums: tuple[str, ...] = ()  # what the coordinator could read of the updates
+    guarantee: tuple[str, ...] = (NO_GUARANTEE,)  # for the joint model
+    earlier_model: tuple[str, ...] = ()  # whether that covers the model of `start_from`
+
+
+def as_sentence(promise: str) -> str:
+    """Return what `Protection.promise` says with a capital and a full stop."""
+    return f"{promise[0].upper()}{promise[1:]}."

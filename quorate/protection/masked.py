@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from quorate.protection import steps
 from quorate.protection.base import Protection, Values
-from quorate.protection.demands import Obstacles, Phrases, Remark, RoundLimits
+from quorate.protection.demands import Account, Obstacles, Phrases, Remark, RoundLimits, RunFacts
 from quorate.protection.mechanism import Arrivals, Coordinator, Job, Mechanism
 from quorate.schemas.causes import Stop
 from quorate.schemas.errors import CodecError, MaskRefused
@@ -182,7 +182,11 @@ class Masked(Protection):
     @property
     def phrases(self) -> Phrases:
         """They warn of sums that differ in one site, and advise no lower floor."""
-        return Phrases(
+        found = super().phrases
+        return replace(
+            found,
+            labels=(f"masks, floor {self.experiment.rounds.floor or 'unknown'}", *found.labels),
+            parts=(*found.parts, "masked updates"),
             floor_cure="add a site",
             missed_round="If a site misses a masked sum, its updates can be estimated.",
             late_sites="Comparing the masked sums then exposes {sites}",
@@ -199,6 +203,16 @@ class Masked(Protection):
 
         yield from super().conflicts(method, selector)
         yield from with_masks(self.experiment, masks_of(self.experiment), method, selector)
+
+    def account(self, run: RunFacts) -> Account:
+        """Explain the word "masked", and say how small a sum could be."""
+        floor = self.experiment.rounds.floor
+        sums = (
+            f"With masks (secure aggregation), the coordinator read sums of {floor} or more owners.",
+            "One sum, or a comparison of sums, can single an owner out.",
+        )
+        meaning = "Masked means encrypted, so that the coordinator can read only a total over several owners."
+        return replace(super().account(run), details=(meaning,), sums=sums if floor else ())
 
 
 class MaskedSums(Mechanism):

@@ -6,6 +6,7 @@ coordinator could choose them so that a sum shows a single update.
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
@@ -13,13 +14,14 @@ from math import sqrt
 from typing import TYPE_CHECKING
 
 from quorate.protection.base import Protection, Values
-from quorate.protection.budget import Budget, another_run
-from quorate.protection.demands import Obstacles, RoundLimits
+from quorate.protection.budget import Budget, another_run, composed, group_epsilon
+from quorate.protection.demands import Account, Obstacles, Phrases, RoundLimits, RunFacts, as_sentence
 from quorate.protection.mechanism import Coordinator, Job, Mechanism
 from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, Refused
-from quorate.schemas.privacy import Instructions, Privacy, PrivacySpent
+from quorate.schemas.events import StartedEvent
+from quorate.schemas.privacy import Guarantee, Instructions, Privacy, PrivacySpent, rounded_up, unit_word
 from quorate.schemas.rounds import with_floor
 
 if TYPE_CHECKING:
@@ -34,11 +36,22 @@ NEED_EXACT_NUMBERS = frozenset(
 
 TRACK_ERROR = "method.params.track_error"
 
+_RUN_ALONE = 'Only the epsilon "in all" covers the earlier runs too. The other figures are of this run alone.'
+_EARLIER_MODEL = (
+    "Epsilon does not cover what the earlier model had learned, so this model has no guarantee as a whole: an earlier "
+    "run had no privacy or another unit, or is not on record."
+)
+
 
 def privacy_of(experiment: Experiment) -> Privacy:
     """Return the key `privacy` of an experiment that has it."""
     assert experiment.privacy is not None
     return experiment.privacy
+
+
+def epsilon_at_most(spent: PrivacySpent, norms: float) -> str:
+    """Say what epsilon holds against a change that moves a sum by so many clipping norms."""
+    return f"epsilon is at most {group_epsilon(spent, norms):g}"
 
 
 class Noised(Protection):
@@ -117,6 +130,19 @@ class Noised(Protection):
             exact_moments="the privacy budget does not cover the exact moments of the features",
         )
 
+    @property
+    def phrases(self) -> Phrases:
+        """They name the budget and its unit. Each run draws its own noise, and pays for it."""
+        privacy = privacy_of(self.experiment)
+        unit = unit_word(privacy.unit)
+        label = f"epsilon {privacy.epsilon:g} per {unit}"
+        return Phrases(
+            labels=(label, "not for the earlier model") if self.experiment.start_from else (label,),
+            parts=(f"privacy per {unit} (epsilon {privacy.epsilon:g})",),
+            spends_again=" and spends its privacy budget again",
+            chance="each private run draws new noise, so a difference between single runs may be chance",
+        )
+
     def unused_keys(self, method: Method) -> Mapping[str, str]:
         """The bound of any masks."""
         return {"secure_aggregation.max_value": "privacy bounds the updates itself"}
@@ -149,6 +175,68 @@ class Noised(Protection):
         """Return the end of a refusal, if it is the budget that forbids a change of these keys."""
         changes_budget = any(key.partition(".")[0] == "privacy" for key in keys)
         return ", and its budget and noise were set when it began" if changes_budget else ""
+
+    # --- the report
+
+    @property
+    def budget_in_brackets(self) -> str:
+        """The epsilon and delta of a `promise`, with a leading space."""
+        privacy = privacy_of(self.experiment)
+        return f" (epsilon {privacy.epsilon:g}, delta {privacy.delta:g})"
+
+    def account(self, run: RunFacts) -> Account:
+        """Say what the run has spent, what that guarantees, and whether it covers an earlier model."""
+        whole = self._whole_at_site(run.started)
+        has_whole = whole or (run.spent and run.spent.whole_epsilon)
+        earlier_model = _RUN_ALONE if has_whole else _EARLIER_MODEL
+        found = Account(
+            simulation="This was a simulation.",
+            effect=tuple(self._effect(run, whole)),
+            earlier_model=(earlier_model,) if self.experiment.start_from else (),
+        )
+        if run.started.site:
+            return replace(found, guarantee=(self._budget_at_site(),))
+        return replace(found, guarantee=tuple(self._guarantee(run, run.spent))) if run.spent else found
+
+    @abstractmethod
+    def covered(self, spent: PrivacySpent) -> str:
+        """Say what the noise hides, to follow "differential privacy for"."""
+
+    def assumptions(self, spent: PrivacySpent) -> Iterator[str]:
+        """Yield a sentence on each condition of the guarantee that only this kind has."""
+        return iter(())
+
+    def _whole_at_site(self, started: StartedEvent) -> Guarantee | None:
+        """Return the guarantee with all earlier runs, by the budget. A site's copy does not know what was spent."""
+        return composed(started.earlier_privacy, privacy_of(self.experiment))
+
+    def _effect(self, run: RunFacts, whole: Guarantee | None) -> Iterator[str]:
+        spent = f": {run.spent}" if run.spent else ""
+        yield f"Added noise limits what the model reveals (differential privacy{spent})."
+        if whole:
+            yield f"With the earlier runs, the joint model has at most epsilon {rounded_up(whole.epsilon):g} in all."
+        yield as_sentence(self.promise(run.started, with_budget=not run.spent))
+
+    def _budget_at_site(self) -> str:
+        privacy = privacy_of(self.experiment)
+        return (
+            f"The run has a budget of differential privacy per {unit_word(privacy.unit)}: epsilon {privacy.epsilon:g} "
+            f"at delta {privacy.delta:g}. This covers the tensors. The coordinator's export has the details."
+        )
+
+    def _guarantee(self, run: RunFacts, spent: PrivacySpent) -> Iterator[str]:
+        yield (
+            f"The training has differential privacy for {self.covered(spent)}: {spent}, with the noise multiplier "
+            f"{spent.noise_multiplier:.3g} in at most {spent.participations} rounds. That compares the run with one in "
+            f"which the {unit_word(spent.unit)} contributes zeros. Against one with other images in its place, "
+            f"{epsilon_at_most(spent, 2)}."
+        )
+        yield "This covers the tensors and any noisy counts, but no exact score or other figure, and no personal model."
+        yield from self.assumptions(spent)
+        for site, owners in run.owners_by_site.items():
+            if owners > 1:
+                together = epsilon_at_most(spent, owners)
+                yield f"The site {site} takes part as {owners} owners. For all its images together, {together}."
 
 
 class NoisyUpdates(Mechanism):

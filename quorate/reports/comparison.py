@@ -19,6 +19,7 @@ from quorate.infra.terminal.formatting import dotted
 from quorate.orchestrator.outcome import absences, private_scores, reviews
 from quorate.orchestrator.outcome.central_test import central_test_at
 from quorate.orchestrator.storage.places import in_project
+from quorate.protection.choice import protection_of
 from quorate.reports.comparison_estimates import Sample, differences, estimates, image_counts
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import canonical
@@ -242,8 +243,8 @@ def _notes(runs: Sequence[_Run]) -> Iterator[str]:
         yield advise("{} gives all methods one split", Command("compare", "EXPERIMENT", Flag("method", ["A", "B"])))
     if have_seeds_split:
         yield "each seed draws other test images from the same data"
-    if len(runs) > 1 and any(run.experiment.privacy for run in runs):
-        yield "each private run draws new noise, so a difference between single runs may be chance"
+    if len(runs) > 1:
+        yield from filter(None, dict.fromkeys(protection_of(run.experiment).phrases.chance for run in runs))
 
 
 def _with_count(run: _Run) -> str:

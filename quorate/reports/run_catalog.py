@@ -31,6 +31,7 @@ from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
 from quorate.orchestrator.storage.run_listing import runs_with
 from quorate.orchestrator.storage.waiting import read_waiting
+from quorate.protection.choice import promise_of, protection_label
 from quorate.reports.timeline import OpenRound, TimelineBuilder, without_delayed
 from quorate.schemas.advice import Command
 from quorate.schemas.errors import (
@@ -43,7 +44,7 @@ from quorate.schemas.errors import (
     StoreError,
 )
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.from_events.protection import protection_label, why_all_wait
+from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.from_events.short_names import short_names_in
 from quorate.schemas.from_events.timeline import RunOwner, RunTimeline, TimelineRound
 from quorate.schemas.from_events.version_scores import VersionScores, newest_scores, scores_of
@@ -274,7 +275,7 @@ def _timeline(
         reason=end.reason if end else "",
         cause=builder.end.cause if builder.end else "",
         method=experiment.get("method", {}).get("name", ""),
-        protection=builder.start.with_split_numbers(bool(report and report.split_numbers)).protection,
+        protection=promise_of(builder.start.with_split_numbers(bool(report and report.split_numbers))),
         protection_label=protection_label(experiment),
         why_all_wait=why_all_wait(experiment, known),
         version=version,

@@ -13,12 +13,12 @@ from quorate.orchestrator.service.overview import NO_ROOM, obstacle, undecided_s
 from quorate.orchestrator.service.spool import Job, Spool
 from quorate.orchestrator.storage.journal import read_short_names
 from quorate.orchestrator.storage.run_folder import FOLDER
+from quorate.protection.choice import protection_label
 from quorate.reports.run_catalog import RunCatalog
 from quorate.reports.timeline_text import scored_version
 from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.measure import measure_of, owner_scores
-from quorate.schemas.from_events.protection import protection_label
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.from_events.version_scores import VersionScores

@@ -85,8 +85,7 @@ class Source:
     @property
     def adapts(self) -> bool:
         """Whether the run has `evaluate.personal`, or is a private one at a site."""
-        is_private_copy = self.started.site and self.started.experiment.get("privacy")
-        return bool(is_private_copy or self.started.experiment.get("evaluate", {}).get("personal"))
+        return bool(self.started.is_private_copy or self.started.experiment.get("evaluate", {}).get("personal"))
 
 
 def describe(adapter: Adapter, source: Source) -> Description | None:
@@ -153,7 +152,7 @@ def missing_choice(adapter: Adapter, source: Source, description: Description | 
 def require_choice_to_serve(wanted: Wanted, facts: AdapterFacts, folder: Path) -> None:
     """Raise ModelNotChosen if the folder is a site's copy of a private run with several models, and none is named."""
     started = first(read_beginning(folder), StartedEvent)
-    if wanted.group or wanted.client or not (started.site and started.experiment.get("privacy")):
+    if wanted.group or wanted.client or not started.is_private_copy:
         return
     if owners := [*personal_models.references(read_journal(folder), facts.version), *_kept_owners(wanted, facts)]:
         hint = advise(

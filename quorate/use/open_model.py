@@ -289,7 +289,7 @@ def _notes(model: Classifier, source: Source) -> Iterator[str]:
 
 def _has_outline_at_site(model: Classifier, source: Source) -> bool:
     """Whether this is a site's copy of a joint model, which lacks only the threshold for the flag."""
-    is_joint_copy = source.started.site and not (model.facts.client or source.started.experiment.get("privacy"))
+    is_joint_copy = source.started.site and not (model.facts.client or source.started.is_private_copy)
     return bool(is_joint_copy) and model._flags.has_outline
 
 

@@ -55,7 +55,7 @@ def without_own_figures(file: Path, parent: Path) -> Path:
     from quorate.learning.inference.adapter_file import by_group  # noqa: PLC0415
 
     started = first(read_beginning(file.parent), StartedEvent)
-    if not (started.site and started.experiment.get("privacy") and run_folder.is_of_run_folder(file)):
+    if not (started.is_private_copy and run_folder.is_of_run_folder(file)):
         return file
     adapter = run_folder.checked_adapter(file)
     events = [_without_counts(event) for event in read_journal(file.parent) if event.event != "evaluated"]

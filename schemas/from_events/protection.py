@@ -1,4 +1,4 @@
-"""Says how a run is protected, and whether that makes its sites wait. Experiments are given as a journal has them."""
+"""Names the sites' levels, and says whether masks make them wait. Experiments are given as a journal has them."""
 
 from collections.abc import Mapping
 from typing import Any, get_args
@@ -7,18 +7,6 @@ from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.names import joined
 from quorate.schemas.policy import Level
-from quorate.schemas.privacy import unit_word
-
-
-def protection_label(experiment: Mapping[str, Any]) -> str:
-    """Return e.g. `none` or `masks, floor 3; epsilon 8 per image`; empty if the experiment is unknown."""
-    parts = []
-    if experiment.get("secure_aggregation"):
-        parts.append(f"masks, floor {experiment.get('rounds', {}).get('floor', 'unknown')}")
-    if privacy := experiment.get("privacy"):
-        parts.append(f"epsilon {privacy['epsilon']:g} per {unit_word(privacy.get('unit', 'client'))}")
-        parts += ["not for the earlier model"] if experiment.get("start_from") else []
-    return "; ".join(parts) or ("none" if experiment else "")
 
 
 def by_level(levels: Mapping[str, Level], most: int | None = 8) -> str:

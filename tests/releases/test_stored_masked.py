@@ -5,6 +5,7 @@ import json
 import pytest
 
 from quorate.orchestrator.storage import kept_versions
+from quorate.protection.choice import promise_of
 from quorate.reports.timeline import TimelineBuilder
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.errors import CannotResume
@@ -70,7 +71,7 @@ def test_a_run_with_split_sums_ends_with_its_last_version_and_keeps_its_warning(
     assert all(outcome.report.accuracy.final[site] for site in run.values["sites"])
     assert SPLIT_NUMBERS in " ".join(command("report", "r").split())
     at_north = kept_versions.evaluations_up_to(KeptResults(run.sites.root / "north"), "r", outcome.report.version)
-    assert SPLIT_NUMBERS in TimelineBuilder(kept_versions.journal(at_north)).start.protection
+    assert SPLIT_NUMBERS in promise_of(TimelineBuilder(kept_versions.journal(at_north)).start)
     assert_answers(run, run.expected["top"])
 
 

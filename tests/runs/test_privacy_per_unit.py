@@ -15,11 +15,14 @@ from quorate.infra.state_store.stream import FileStream
 from quorate.learning.privacy.centring import ONE
 from quorate.learning.privacy.private_head import GRADIENT, OFFSETS
 from quorate.orchestrator.run import execute
+from quorate.protection.choice import recorded_protection
+from quorate.protection.demands import RunFacts
+from quorate.protection.noised import epsilon_at_most
 from quorate.protection.steps import masks
 from quorate.protection.steps.masked_sum import MASKED
-from quorate.reports import _protection
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import MaskRefused
+from quorate.schemas.events import StartedEvent
 from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
 from quorate.workers.execution.worker import Worker
 from quorate.workers.privacy import answers
@@ -232,7 +235,8 @@ def test_a_simulation_reports_its_scores_and_the_card_states_the_guarantee(tmp_p
     rounds = ROUNDS | {"in_flight": 4, "quorum": 4}
     report = run(small(images, method=METHOD, privacy=PRIVACY, rounds=rounds), tmp_path).report
     assert report.accuracy.mean is not None
-    said = " ".join(_protection._guarantee(report.privacy))
-    assert "3.79" in _protection._epsilon(report.privacy, (3 / 2) ** 0.5)  # two of three shares stay secret
+    account = recorded_protection({"privacy": PRIVACY}).account(RunFacts(StartedEvent(), report.privacy))
+    said = " ".join(account.guarantee)
+    assert "3.79" in epsilon_at_most(report.privacy, (3 / 2) ** 0.5)  # two of three shares stay secret
     # Another image moves a sum by 2, which halves the noise multiplier 1.39 of the whole run.
     assert "for each image: epsilon 3 of 3 at delta 1e-05" in said and "epsilon is at most 6.71" in said

@@ -12,6 +12,7 @@ from quorate.api import site_checks
 from quorate.api.findings import Findings
 from quorate.infra.sites.status import SiteStatus
 from quorate.orchestrator.experiment.preflight import read_owners
+from quorate.protection.choice import promise_of
 from quorate.protection.price import expected_price
 from quorate.reports import _result, next_steps
 from quorate.schemas.events import StartedEvent
@@ -154,8 +155,8 @@ def test_a_simulation_warns_of_a_lost_class(tmp_path, evaluate, said):
 
 def test_a_model_that_starts_from_another_is_not_called_private():
     experiment = {"privacy": {"epsilon": 1, "delta": 1e-5}}
-    assert "the model is private" in StartedEvent(experiment=experiment).protection
-    said = StartedEvent(experiment=experiment | {"start_from": "january"}).protection
+    assert "the model is private" in promise_of(StartedEvent(experiment=experiment))
+    said = promise_of(StartedEvent(experiment=experiment | {"start_from": "january"}))
     assert "is private" not in said and "not the earlier model" in said
 
 

@@ -11,6 +11,7 @@ from quorate.orchestrator.experiment.estimate import Shapes
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage import kept_versions
 from quorate.plugin import Setting
+from quorate.protection.choice import promise_of
 from quorate.reports import ledger_text
 from quorate.reports.timeline import TimelineBuilder
 from quorate.schemas.events import StartedEvent
@@ -30,7 +31,7 @@ def masked(method="logistic"):
 def says_so(sites, outcome):
     """Whether the result, north's copy of it, and north's ledger speak of split numbers."""
     copy = kept_versions.journal(kept_versions.evaluations_up_to(KeptResults(sites.root / "north"), "r", 99))
-    texts = [TimelineBuilder(journal).start.protection for journal in (outcome.events, copy)]
+    texts = [promise_of(TimelineBuilder(journal).start) for journal in (outcome.events, copy)]
     ledger = list(Ledger(sites.root / "north").records(pytest.fail))
     texts.append(" ".join(ledger_text.remarks(*ledger_text.summarise(ledger))))
     return {outcome.report.split_numbers, *(SPLIT_NUMBERS in text for text in texts)}
@@ -128,4 +129,4 @@ def test_an_invited_key_holder_takes_2_to_the_24_whole_numbers():
 )
 def test_the_protection_of_a_stored_run_follows_from_its_release(release, changes, is_split):
     started = StartedEvent(experiment=masked().model_dump(mode="json") | changes, code_version=release)
-    assert (SPLIT_NUMBERS in started.protection) == is_split
+    assert (SPLIT_NUMBERS in promise_of(started)) == is_split

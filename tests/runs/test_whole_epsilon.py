@@ -8,8 +8,9 @@ import pytest
 
 import quorate
 from quorate.orchestrator.storage.journal import FILE
-from quorate.orchestrator.storage.whole_privacy import composed, of_model
+from quorate.orchestrator.storage.whole_privacy import of_model
 from quorate.protection.accounting import cost_of, epsilon_of
+from quorate.protection.budget import composed
 from quorate.schemas.privacy import Guarantee, rounded_up
 from tests.support.objectives import command
 from tests.support.product import read_journal, run_folder

@@ -8,6 +8,7 @@ import torch
 import quorate
 from quorate.learning.methods._moments import mean_and_covariance, symmetric
 from quorate.plugin import Client
+from quorate.protection.choice import promise_of
 from quorate.protection.steps import last_bits
 from quorate.protection.steps.wide import WideScale
 from quorate.reports import run_screen
@@ -133,7 +134,7 @@ def test_a_stored_warning_of_rounded_numbers_is_shown_among_many(sites):
 )
 def test_the_protection_of_a_stored_run_says_whether_its_release_rounded(release, changes, is_coarse):
     started = StartedEvent(experiment=masked().model_dump(mode="json") | changes, code_version=release)
-    assert (COARSE_NUMBERS in started.protection) == is_coarse
+    assert (COARSE_NUMBERS in promise_of(started)) == is_coarse
 
 
 def test_the_model_card_says_whether_the_release_of_its_run_rounded(shapes, tmp_path, monkeypatch):

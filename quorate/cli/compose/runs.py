@@ -11,6 +11,7 @@ from quorate.infra import settings
 from quorate.infra.terminal.formatting import print_note, print_warning
 from quorate.orchestrator.service.spool import Need, Service, Spool
 from quorate.orchestrator.storage.outages import with_retries
+from quorate.protection.choice import protection_of
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.advice import Command
 from quorate.schemas.errors import ConfigError, DataError, QuorateError
@@ -104,7 +105,7 @@ def submit(file: Path, service: Service, images: Path) -> str:
     if job in earlier_jobs:
         print_note(f"run {job.name} {outcome}")
     elif earlier := submission.finished_before(spool, job):
-        cost = " and spends its privacy budget again" if plan.experiment.privacy else ""
+        cost = protection_of(plan.experiment).phrases.spends_again
         again = f"this start trains it again as {job.name}{cost}. To stop it: " + Command("cancel", job.name)
         print_warning(f"run {earlier.name} has already finished this experiment; {again}")
     _note_others(spool, service, job.name)

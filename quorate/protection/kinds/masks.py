@@ -20,10 +20,12 @@ from math import sqrt
 from typing import TYPE_CHECKING
 
 from quorate.protection import steps
+from quorate.protection.demands import Account, RunFacts, as_sentence
 from quorate.protection.masked import BoundedSums, Masked, masks_of
 from quorate.protection.mechanism import Arrivals, Coordinator, Job, Mechanism, Opened, Outgoing, Protected
 from quorate.schemas.base import canonical, digest
-from quorate.schemas.privacy import LEVELS, Enrolment, SealedSeed, Terms
+from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
+from quorate.schemas.privacy import LEVELS, SPLIT_NUMBERS, Enrolment, SealedSeed, Terms
 from quorate.schemas.splits import FOLDS_ISOLATE
 
 if TYPE_CHECKING:
@@ -39,6 +41,15 @@ if TYPE_CHECKING:
 
 MAX_ROUNDING = 0.1
 """The rounding error, as a share of the step, above which a run warns."""
+
+_ONLY_MASKS = (
+    "The owners' numbers were encrypted, so the coordinator could read only their total. That can still show whether "
+    "an image was used, and its label."
+)
+_COMPARISON = (
+    "Comparing totals, such as those of runs with and without an owner, can reveal that owner's numbers. Scores were "
+    "not encrypted."
+)
 
 
 class Masks(Masked):
@@ -69,12 +80,33 @@ class Masks(Masked):
 
     @property
     def phrases(self) -> Phrases:
-        """With a running sum, the others can go on beside a slow site."""
+        """With a running sum, the owners keep their weights, and the others can go on beside a slow site."""
         if masks_of(self.experiment).running_sum:
             cure = "With rounds.keep_latest: true and a higher rounds.max_staleness, the others go on."
-        else:
-            cure = "In a new run with secure_aggregation.running_sum: true and four or more sites, the others go on."
-        return replace(super().phrases, whole_sum_cure=cure)
+            return replace(super().phrases, whole_sum_cure=cure)
+        cure = "In a new run with secure_aggregation.running_sum: true and four or more sites, the others go on."
+        weights = "This run gives every update the same weight, whatever its number of images."
+        return replace(super().phrases, whole_sum_cure=cure, equal_weights=weights)
+
+    def promise(self, started: StartedEvent, *, with_budget: bool = True) -> str:
+        """Say what the sums still show."""
+        shown = _flaw(started) or "sums can show if an image was used"
+        return f"updates are masked, but scores are not, and {shown}"
+
+    def account(self, run: RunFacts) -> Account:
+        """The sums are exact, so a comparison can expose an owner. A run with a flaw names that instead."""
+        newcomers = "The earlier run lacked {sites}, which a comparison of the two runs' sums can expose."
+        found = replace(super().account(run), newcomers=newcomers)
+        if _flaw(run.started):
+            return replace(found, effect=(as_sentence(self.promise(run.started)),))
+        return replace(found, effect=(_ONLY_MASKS,), details=(_COMPARISON,))
+
+
+def _flaw(started: StartedEvent) -> str:
+    """Say how the sums of a stored run show more than a total; empty if they do not."""
+    if started.has_split_numbers:
+        return f"this run {SPLIT_NUMBERS}"
+    return f"this run rounded its numbers, so {COARSE_NUMBERS}" if started.has_coarse_numbers else ""
 
 
 class ExactSums(BoundedSums):

@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from math import sqrt
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, ClassVar
 
 from quorate.infra import plugins
 from quorate.infra.terminal.formatting import counted
@@ -35,6 +35,7 @@ from quorate.protection.mechanism import Answers, Arrivals, Coordinator, Job, Me
 from quorate.protection.noised import Noised, NoisyUpdates, privacy_of
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, Refused
+from quorate.schemas.events import StartedEvent
 from quorate.schemas.experiment import PUBLISHED_BACKBONES, TEST_SHARE, Experiment, with_default
 from quorate.schemas.messages import Rejected
 from quorate.schemas.privacy import LEVELS, MAX_PARTICIPATIONS, PrivacySpent, unit_word
@@ -61,9 +62,19 @@ Every part is thus the same number of steps, even if the coordinator names diffe
 HEADROOM = 2**10
 """How many times `max_value` a sum over images may reach: half of what 32 bits hold."""
 
+_SEVERAL = {
+    "auto": "The unit is the patient where the data name one, and else the image. A patient has less protection if "
+    "several owners have images of it, and so has a picture that was saved again under another patient or none.",
+    "image": "A person with several images, or a picture that was saved again, has less protection.",
+    "group": "A group, such as a patient, has less protection if several owners have images of it, and so has a "
+    "picture that was saved again in another group. Exact numbers of images can show how many a group has.",
+}
+
 
 class PerUnit(Noised):
     """A protection whose noise hides one patient or image."""
+
+    further_promise: ClassVar[str] = ""  # what a subclass adds to the noise, with its leading comma
 
     @property
     @abstractmethod
@@ -177,6 +188,29 @@ class PerUnit(Noised):
         """The same budget once more."""
         privacy = privacy_of(self.experiment)
         return another_run(privacy, privacy, spent, at_sites=bool(self.experiment.sites))
+
+    def promise(self, started: StartedEvent, *, with_budget: bool = True) -> str:
+        """Say for what the model is private, and whether the scores are."""
+        privacy = privacy_of(self.experiment)
+        what = "this run" if self.experiment.start_from else "the model"
+        unit = "image file" if privacy.unit == "image" else unit_word(privacy.unit)  # a picture may be in several
+        budget = self.budget_in_brackets if with_budget else ""
+        return f"{what} is private for each {unit}{budget}{self.further_promise}; {self._about_scores(started)}"
+
+    def _about_scores(self, started: StartedEvent) -> str:
+        if started.site:
+            return "the scores shown and this site's own models are not private"
+        if self.experiment.evaluate.noisy_scores:
+            return "sites send only noisy scores"
+        return "sites keep their scores" if self.experiment.sites else "the scores shown are not private"
+
+    def covered(self, spent: PrivacySpent) -> str:
+        """Name the unit."""
+        return f"each {unit_word(spent.unit)}"
+
+    def assumptions(self, spent: PrivacySpent) -> Iterator[str]:
+        """Say what counts as public, and who has less protection than one unit."""
+        yield f"The owners, the classes and any exact numbers of images count as public. {_SEVERAL[spent.unit]}"
 
 
 class Noise(PerUnit):

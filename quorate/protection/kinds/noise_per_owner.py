@@ -22,7 +22,8 @@ from quorate.protection import steps
 from quorate.protection.masked import TOO_LARGE, Masked, MaskedSums, invalid_sum
 from quorate.protection.mechanism import Arrivals, Coordinator, Job, Opened, Outgoing, Protected
 from quorate.protection.noised import Noised, NoisyUpdates, privacy_of
-from quorate.schemas.privacy import LEVELS, AdaptiveClip, Instructions
+from quorate.schemas.events import StartedEvent
+from quorate.schemas.privacy import LEVELS, AdaptiveClip, Instructions, PrivacySpent
 
 if TYPE_CHECKING:
     from quorate.compute.tensors import Tensors
@@ -41,6 +42,7 @@ class NoisePerOwner(Noised):
     """Each owner adds all the noise to its clipped update."""
 
     less_noise: ClassVar[str] = "set secure_aggregation: true, and raise rounds.floor"
+    whole_promise: ClassVar[str] = "{noise}, but updates are not masked"
 
     @classmethod
     def applies(cls, experiment: Experiment) -> bool:
@@ -79,11 +81,24 @@ class NoisePerOwner(Noised):
                 f"in a sum of {sharers}, so the result may be worse than zero-shot ({self.less_noise})"
             )
 
+    def promise(self, started: StartedEvent, *, with_budget: bool = True) -> str:
+        """Say what the noise covers, and whether the updates are masked."""
+        budget = self.budget_in_brackets if with_budget else ""
+        noise = f"the model is private{budget}"
+        if self.experiment.start_from:
+            noise = f"the noise{budget} covers this run and not the earlier model of start_from"
+        return self.whole_promise.format(noise=noise)
+
+    def covered(self, spent: PrivacySpent) -> str:
+        """Name the whole owner."""
+        return "all training images of each owner"
+
 
 class MaskedNoisePerOwner(Masked, NoisePerOwner):
     """The owners of a masked sum make its noise together."""
 
     less_noise = "raise rounds.floor"
+    whole_promise = "updates are masked, and {noise}"
 
     @classmethod
     def applies(cls, experiment: Experiment) -> bool:

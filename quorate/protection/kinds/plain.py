@@ -13,6 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.protection.base import Protection
+from quorate.protection.demands import Account, RunFacts
 from quorate.protection.mechanism import Mechanism
 
 if TYPE_CHECKING:
@@ -31,3 +32,8 @@ class Plain(Protection):
     def mechanism(self, method: Method) -> Mechanism:
         """Both halves pass the updates on."""
         return Mechanism(self.experiment, method)
+
+    def account(self, run: RunFacts) -> Account:
+        """Warn that the updates of sites were open."""
+        warning = "Nothing hid these, so they can show the coordinator whether an image was used, and its label."
+        return Account(effect=(warning,) if self.experiment.sites else ())

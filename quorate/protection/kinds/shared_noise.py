@@ -22,7 +22,8 @@ from quorate.protection import steps
 from quorate.protection.kinds.noise import NoisySteps, NoisySums, PerUnit
 from quorate.protection.masked import BoundedSums, Masked, MaskedSums, invalid_sum
 from quorate.protection.mechanism import Arrivals, Coordinator, Job, Opened, Outgoing, Protected
-from quorate.schemas.privacy import MASKS_FROM, MAX_IN_FLIGHT, Terms
+from quorate.protection.noised import epsilon_at_most
+from quorate.schemas.privacy import MASKS_FROM, MAX_IN_FLIGHT, PrivacySpent, Terms
 from quorate.schemas.rounds import with_floor
 
 if TYPE_CHECKING:
@@ -33,6 +34,8 @@ if TYPE_CHECKING:
 
 class SharedNoise(Masked, PerUnit):
     """The owners of a masked sum make its noise together."""
+
+    further_promise = ", and updates are masked"
 
     @classmethod
     def applies(cls, experiment: Experiment) -> bool:
@@ -62,6 +65,15 @@ class SharedNoise(Masked, PerUnit):
                 f"{owners} owners add {sqrt(owners / rounds.floor):.2g} times the noise that one sum of all needs, "
                 f"which costs accuracy (raise rounds.floor and rounds.quorum to {owners})"
             )
+
+    def assumptions(self, spent: PrivacySpent) -> Iterator[str]:
+        """Add that the owners must keep their parts of the noise secret."""
+        yield from super().assumptions(spent)
+        floor = self.experiment.rounds.floor
+        if floor < 2:  # it is not on record
+            return
+        yield f"That assumes that {floor} owners per sum keep their noise secret."
+        yield f"Against one of them, which knows its own, {epsilon_at_most(spent, sqrt(floor / (floor - 1)))}."
 
 
 class MaskedNoisySums(MaskedSums, NoisySums):

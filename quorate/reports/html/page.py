@@ -15,6 +15,7 @@ from markupsafe import Markup
 
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.outcome.absences import not_counting
+from quorate.protection.choice import recorded_protection
 from quorate.reports import run_document
 from quorate.reports.attachments import NOTHING, Attached
 from quorate.reports.document import Room
@@ -51,7 +52,6 @@ def render(data: PageData, pictures: Sequence[Picture] = (), attached: Attached 
     if report and (report.headline.unstated == "near_copies" or run_document.has_only_untrained_scores(report)):
         plots = {name: svg for name, svg in plots.items() if name not in ("accuracy", "accuracy_of_owners")}
     profile = profile_of(experiment.get("method", {}).get("name", ""))
-    masks = experiment.get("secure_aggregation") or {}
     return template("run.html").render(
         document=document,
         standing=_standing(data.timeline),
@@ -60,7 +60,7 @@ def render(data: PageData, pictures: Sequence[Picture] = (), attached: Attached 
         experiment=experiment,
         is_fitted_to_validation=profile.sums_validation_images,
         is_summed=profile.sends_sums,
-        has_equal_weights=bool(masks) and not (masks.get("running_sum") or experiment.get("privacy")),
+        equal_weights=recorded_protection(experiment).phrases.equal_weights,
         charts=plots,
         named=NAMED,
         partial=listed([str(version) for version in data.left_out]),

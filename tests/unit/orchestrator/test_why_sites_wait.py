@@ -4,7 +4,7 @@ import pytest
 
 from quorate.orchestrator.experiment.preflight import floor_warnings
 from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
-from quorate.schemas.from_events.protection import protection_label
+from quorate.protection.choice import protection_label
 from tests.support.hospitals import BACKBONE
 from tests.support.product import plan, read
 
