@@ -42,7 +42,7 @@ class SplitRecord(Frozen):
     had_folds: this run or an earlier one has cross-validated, so far more than 60 % of the images are for training.
     folds: if the run cross-validates, the hashes of the contents, names and groups of the training images in each fold.
     labels: by class, the hashes of its images' contents. A stored record may lack them.
-    seen: the hashes of the contents and names of the images that these parts leave out (see `seen_images`).
+    seen: the hashes of the contents and names of the images that these parts leave out (see `splitting.guard`).
     copies: for each set of copies or near copies, the hashes of its contents. Only intervals need them.
     central_test: the hashes of the contents, names and groups of the images that it scores (see `central_images`).
     pictures: those of the keys that stand for pictures. They do not count when the data of two runs are compared.
@@ -58,6 +58,11 @@ class SplitRecord(Frozen):
     copies: tuple[Keys, ...] = Field(default=(), repr=False, exclude_if=lambda copies: not copies)
     central_test: Keys | None = Field(default=None, repr=False, exclude_if=lambda keys: keys is None)
     pictures: Keys = Field(default="", repr=False, exclude_if=lambda pictures: not pictures)
+
+    @property
+    def leaves_images_out(self) -> bool:
+        """Whether an image may be in a validation or test part without being scored."""
+        return bool(self.seen) or self.central_test is not None
 
     def without_labels(self) -> "SplitRecord":
         """Only the split."""

@@ -16,7 +16,7 @@ from quorate.data.image_copies import copy_sets
 from quorate.data.images import Images
 from quorate.data.path_list import PathList
 from quorate.data.splitting.owners import read_images
-from quorate.data.splitting.split_records import LEARNED_FROM, key_set
+from quorate.data.splitting.record_keys import LEARNED_FROM, key_set
 from quorate.data.thumbnails import Thumbnails
 from quorate.infra.disk.file_status import exists
 from quorate.pixels import image_files

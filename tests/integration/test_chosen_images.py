@@ -10,9 +10,9 @@ import torch
 from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import with_copies
 from quorate.data.image_list_cache import ImageListCache
-from quorate.data.splitting._scoring_split import ScoringSplitter
 from quorate.data.splitting.group_split import units_of
 from quorate.data.splitting.run_split import Splitter
+from quorate.data.splitting.scoring_split import ScoringSplitter
 from quorate.data.splitting.split_gaps import find_gaps
 from quorate.discovery.check.all_findings import all_findings
 from quorate.discovery.decision import decide

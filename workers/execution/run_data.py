@@ -13,12 +13,12 @@ from quorate.data.images import Images
 from quorate.data.pictures import with_pictures
 from quorate.data.reading.group_rules import patients_apart
 from quorate.data.reading.unsure import foreign_paths
-from quorate.data.splitting._scoring_split import ScoringSplitter
 from quorate.data.splitting.central_images import with_central_keys
 from quorate.data.splitting.copy_records import with_copy_sets, with_recorded_copies
 from quorate.data.splitting.label_records import with_labels, with_relabelled
 from quorate.data.splitting.owners import Owners, read_images
 from quorate.data.splitting.run_split import SiteRecords, Splitter, ignoring_copies
+from quorate.data.splitting.scoring_split import ScoringSplitter
 from quorate.data.splitting.shared_tests import shared_tests
 from quorate.data.splitting.split_records import require_known
 from quorate.data.splitting.train_test_overlap import find_overlap, find_shared_groups

@@ -8,7 +8,7 @@ from dataclasses import replace
 from quorate.data.images import Images
 from quorate.data.multimaps import lists_by_key
 from quorate.data.splitting.owners import Owner, Owners
-from quorate.data.splitting.split_records import key_set
+from quorate.data.splitting.record_keys import key_set
 from quorate.schemas.splits import SplitRecord
 
 

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from quorate.data.image_contents import with_contents
 from quorate.data.images import Images
 from quorate.data.new_names import MOST, are_enough, new_name
-from quorate.data.splitting.split_records import _name, _Uses, key_set
+from quorate.data.splitting.record_keys import KnownKeys, key_set, name_key
 from quorate.schemas.names import matching_name
 from quorate.schemas.splits import Relabelled, SplitChanges, SplitRecord
 
@@ -96,12 +96,13 @@ def _by_folders(images: Images, record: SplitRecord, known: Sequence[str]) -> Me
 
     It finds the images that have left the folder of a class that is gone, and have kept their file names.
     """
-    uses, members = _Uses(record), {name: set[str]() for name in known}
+    keys = KnownKeys(record)
+    members = {name: set[str]() for name in known}
     gone = set(known) - set(images.classes)
     for i, content in enumerate(images.contents):
-        if not (parts := set(uses.of(content))) or uses.of(_name(images, i)):
+        if not (parts := set(keys.uses(content))) or keys.uses(name_key(images, i)):
             continue
-        folders = {name: found for name in gone if (found := uses.of(_name(images, i, name)))}
+        folders = {name: found for name in gone if (found := keys.uses(name_key(images, i, name)))}
         if len(folders) > 1 or any(parts.isdisjoint(found) for found in folders.values()):
             return {}  # files of several classes had this name
         for name in folders:

@@ -12,7 +12,7 @@ import numpy as np
 from quorate.data.central_test import with_central_test
 from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import with_copies
-from quorate.data.images import NO_DOMAIN, Images, Indices
+from quorate.data.images import NO_DOMAIN, Images, Indices, Mask
 from quorate.data.multimaps import lists_by_key
 from quorate.data.partitions._shares import by_name
 from quorate.data.reading.corrections import Corrections
@@ -27,6 +27,7 @@ from quorate.data.splitting.group_split import (
     validation_units,
     with_new_labels_placed,
 )
+from quorate.data.splitting.guard import may_test_on
 from quorate.data.splitting.owner_names import owner_names
 from quorate.data.train_test_split import (
     Parts,
@@ -71,6 +72,13 @@ class Owner:
     def testing(self, images: Indices) -> "Owner":
         """The same owner with these test images, and without any other part."""
         return replace(self, parts=replace(all_for_testing(0), test=images))
+
+    def scoring(self, is_scored: Mask | Sequence[bool]) -> "Owner":
+        """The same owner, whose validation and test parts have only these images. is_scored: one value per image."""
+        kept = np.flatnonzero(is_scored)
+        val = np.intersect1d(self.parts.val, kept)
+        test = np.intersect1d(self.parts.test, kept)
+        return replace(self, parts=replace(self.parts, val=val, test=test))
 
     @property
     def domains(self) -> tuple[str, ...]:
@@ -270,7 +278,7 @@ def _with_whole_units(
     learned = {units[i] for name, own in parts.items() for i in owned[name][np.concatenate([own.train, own.val])]}
     held_out = dict(owners.held_out)
     for name in held_out.keys() & owned.keys():
-        held_out[name] = held_out[name].testing(np.flatnonzero([units[i] not in learned for i in owned[name]]))
+        held_out[name] = held_out[name].testing(np.flatnonzero(may_test_on((units[i] for i in owned[name]), learned)))
     clients = {name: replace(owner, parts=parts[name]) for name, owner in owners.clients.items()}
     return replace(owners, clients=clients, held_out=held_out)
 

@@ -18,20 +18,30 @@ from quorate.data.near_copy_sets import with_near_copies
 from quorate.data.pictures import with_pictures
 from quorate.data.reading.part_names import part_named
 from quorate.data.selection import TEST
+from quorate.data.splitting.dealing import with_dealt_folds, with_dealt_parts, with_first_parts, with_more_training
 from quorate.data.splitting.drawn_tests import drawn_files, with_drawn_tests
-from quorate.data.splitting.fold_records import drawn_folds, with_folds, with_more_training
+from quorate.data.splitting.guard import guarded
+from quorate.data.splitting.owner_rows import table_of, whole_table, with_parts, with_rows, without_unscored
 from quorate.data.splitting.owners import Owner, Owners, owners_of
-from quorate.data.splitting.private_records import on_recorded_sides, private_record, with_recorded_pictures
-from quorate.data.splitting.private_units import private_units, without_learned_tests
-from quorate.data.splitting.seen_images import seen_keys, without_seen
+from quorate.data.splitting.private_records import (
+    on_recorded_sides,
+    private_record,
+    with_recorded_pictures,
+    without_learned_tests,
+)
+from quorate.data.splitting.private_units import private_units
+from quorate.data.splitting.record_keys import LEARNED_FROM, KnownKeys, key_set
 from quorate.data.splitting.shared_tests import with_tests_once
 from quorate.data.splitting.split_records import (
-    as_recorded,
-    first_record,
-    key_set,
-    next_record,
+    fold_keys,
+    keeps_groups,
+    record_of,
     recorded_images,
+    recorded_table,
+    unscored_keys,
 )
+from quorate.data.splitting.table import Row, Table, row_units
+from quorate.data.splitting.taking_over import kept_folds, kept_parts
 from quorate.data.train_test_split import PARTS
 from quorate.infra.disk.files import read_whole, write_whole
 from quorate.schemas.base import canonical, derive
@@ -113,25 +123,37 @@ class Splitter:
         Copies stay in one part if the images come `with_copies`. Later tasks only need the record.
         namesake: the record of a run with the same name, which may be this one. Images keep their parts and folds.
         """
-        images, before = with_contents(images), [*earlier, *filter(None, [namesake])]
-        owners = self.owners(images, None)
+        images = with_contents(images)
+        before = [*earlier, *filter(None, [namesake])]
+        owners = self._drawn(images)
         if self.independent:
-            record, found = private_record(images, owners, before, by_patient=self.by_patient)
-            return record, found if before else None
-        record, changes = next_record(images, owners, before) if before else (first_record(images, owners), None)
+            record, changes = private_record(images, owners, before, by_patient=self.by_patient)
+            return record, changes if before else None
+        drawn = whole_table(owners, images)
+        table = _continued(drawn, before) if before else with_first_parts(drawn)
+        record = self._record(table, images, before)
+        # Identical files share a key, so the folds and the guard need the parts that later tasks will read.
+        stored = recorded_table(drawn, record)
+        folds = fold_keys(self._folded(stored, images, earlier, namesake)) if self.cross_validates else ()
+        seen = unscored_keys(guarded(stored)) if _has_units(images) else {}
+        record = record.model_copy(update={"folds": folds, "seen": seen})
+        return record, _changes(drawn, table, before) if before else None
+
+    def _record(self, table: Table, images: Images, before: Sequence[SplitRecord]) -> SplitRecord:
+        """The record of the parts in a table. A run that cross-validates trains on more of the images."""
         if self.cross_validates:
-            record = self._folded(record, images, owners, earlier, namesake)
-        return record.model_copy(update={"seen": seen_keys(images, owners, record)}), changes
+            table = with_more_training(table, keeps_val=self.keeps_val, keeps_test=TEST in images.selection)
+        record = record_of(table, before, keeps_groups=keeps_groups(images))
+        return record.model_copy(update={"had_folds": self.cross_validates or _had_folds(before)})
 
     def _folded(
-        self, record: SplitRecord, images: Images, owners: Owners, earlier: Sequence[SplitRecord],
-        namesake: SplitRecord | None,
-    ) -> SplitRecord:  # fmt: skip
-        record = with_more_training(record, images, as_recorded(owners, record), keeps_val=self.keeps_val)
+        self, table: Table, images: Images, earlier: Sequence[SplitRecord], namesake: SplitRecord | None
+    ) -> list[Row]:
+        """The table with folds. Near copies share one."""
+        units = row_units(table, with_near_copies=True)
+        kept = kept_folds(table, units, earlier, namesake)
         generator = np.random.default_rng(derive(self.seed, "folds", self.site or ""))
-        kept = namesake.folds if namesake else ()
-        folds = drawn_folds(images, as_recorded(owners, record), earlier, kept, generator)
-        return record.model_copy(update={"folds": folds})
+        return with_dealt_folds(table, units, kept, generator, has_chosen=images.has_chosen)
 
     def guess(self, images: Images) -> SplitRecord:
         """Stands in for a missing record. It is right if that was a first run on exactly these images.
@@ -166,11 +188,12 @@ class Splitter:
             images = replace(images, is_pinned=True, groups=images.groups if any(images.groups) else ())
         if self.independent:
             drawn = self._drawn(with_recorded_pictures(images, record, by_patient=self.by_patient))
-            recorded = on_recorded_sides(drawn, record, by_patient=self.by_patient)
+            owners = on_recorded_sides(drawn, record, by_patient=self.by_patient)
         else:
-            recorded = as_recorded(self._drawn(images), record)
-            recorded = with_folds(recorded, record) if record.folds else recorded
-        return with_tests_once(without_seen(recorded, record), independent=self.independent)
+            drawn = self._drawn(images)
+            table = recorded_table(table_of(drawn), record)
+            owners = without_unscored(with_rows(drawn, table, with_parts), table)
+        return with_tests_once(owners, independent=self.independent)
 
     def first_owners(self, images: Images) -> Owners:
         """The owners in a first run. A record is made only if it can change them."""
@@ -196,6 +219,36 @@ class Splitter:
     def _private(self, owner: Owner) -> Owner:
         owner = without_learned_tests(owner, [owner], by_patient=self.by_patient)
         return replace(owner, parts=owner.parts.without_val()) if self.uses_all_labels else owner
+
+
+def _continued(drawn: Table, before: Sequence[SplitRecord]) -> list[Row]:
+    """The table of a run that follows others: units keep their parts, and the new ones are dealt."""
+    units = row_units(drawn)
+    kept = kept_parts(drawn, units, KnownKeys(*before))
+    # After cross-validation all earlier images are for training. If they counted, no new image would be.
+    return with_dealt_parts(drawn, units, kept, counts_kept=not _had_folds(before))
+
+
+def _had_folds(records: Sequence[SplitRecord]) -> bool:
+    return any(record.had_folds for record in records)
+
+
+def _changes(drawn: Table, table: Table, before: Sequence[SplitRecord]) -> SplitChanges:
+    """How the table of a run that follows others differs from the one that a first run would have."""
+    known = KnownKeys(*before)
+    rows = zip(drawn, table, strict=True)
+    for_testing = [now for first, now in rows if first.may_test and first.is_given and first.part == "test"]
+    return SplitChanges(
+        new=sum(not known.uses(row.content) for row in table),
+        not_tested=sum(row.use in LEARNED_FROM for row in for_testing),
+        is_complete=all(record.is_complete for record in before),
+    )
+
+
+def _has_units(images: Images) -> bool:
+    """Whether groups or copies connect any images. In a pinned split they do not count."""
+    copies = images.near_copies or images.copies or images.contents
+    return not images.is_pinned and (bool(images.groups) or len(set(copies)) < len(images))
 
 
 def _sources(images: Images) -> list[tuple[str, str | None] | None]:

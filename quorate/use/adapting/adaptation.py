@@ -8,7 +8,7 @@ from pathlib import Path
 import torch
 
 from quorate.compute.tensors import Tensors
-from quorate.data.splitting._scoring_split import learned_from
+from quorate.data.splitting.scoring_split import learned_from
 from quorate.data.splitting.split_gaps import review_of
 from quorate.discovery.options import Option
 from quorate.discovery.reading import Choices

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import torch
 
-from quorate.data.splitting._scoring_split import learned_from
 from quorate.data.splitting.run_split import SiteRecords
+from quorate.data.splitting.scoring_split import learned_from
 from quorate.infra.terminal.formatting import path_text
 from quorate.orchestrator.experiment.earlier_images import with_recognised
 from quorate.orchestrator.experiment.starting_model import folder_of, split_of

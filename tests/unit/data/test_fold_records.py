@@ -5,8 +5,8 @@ from pathlib import Path
 
 import numpy as np
 
-from quorate.data.splitting._scoring_split import learned_from
 from quorate.data.splitting.run_split import Splitter
+from quorate.data.splitting.scoring_split import learned_from
 from quorate.plugin import Images
 from quorate.schemas.splits import SplitRecord
 from tests.support.product import Data

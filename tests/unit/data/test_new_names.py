@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from quorate.data.splitting.label_records import with_labels, with_relabelled
-from quorate.data.splitting.split_records import _name
+from quorate.data.splitting.record_keys import name_key
 from quorate.orchestrator.experiment.renamed_classes import Holding, Renames
 from quorate.plugin import Images
 from quorate.schemas.splits import SplitChanges, SplitRecord
@@ -35,7 +35,9 @@ def site(boats, now, added=(), *, has_labels=True, several=False):
     before = images_of(dict.fromkeys(range(boats), "boat") | fish, several=several)
     left = dict(enumerate(name for name, count in now.items() for _ in range(count)))
     images = images_of(left | fish | dict(enumerate(added, 200)), several=several)
-    record = SplitRecord(keys={"train": "".join([*before.contents, *(_name(before, i) for i in range(len(before)))])})
+    record = SplitRecord(
+        keys={"train": "".join([*before.contents, *(name_key(before, i) for i in range(len(before)))])}
+    )
     record = with_labels(record, before, None) if has_labels else record
     changes = SplitChanges(new=0, not_tested=0, is_complete=True)
     return Holding(images.classes, with_relabelled(changes, images, record, KNOWN))

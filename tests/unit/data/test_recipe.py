@@ -13,7 +13,7 @@ from quorate.data.reading.fields import MAIN, Column, Combined, field_text, pars
 from quorate.data.reading.path_fields import Place
 from quorate.data.reading.rows import ImageRow, ImageRows
 from quorate.data.splitting.owners import owners_of
-from quorate.data.splitting.split_records import as_recorded, first_record, next_record
+from quorate.data.splitting.run_split import Splitter
 from quorate.discovery.decision import decide
 from quorate.discovery.options import Question
 from tests.support.layouts import photos
@@ -132,8 +132,9 @@ def test_new_images_of_a_patient_stay_in_its_part_if_the_next_run_names_it_by_an
         return {n % 24 for n in _numbers(owner.images.take(owner.parts.test))}
 
     first, second = month(0, before), month(24, after)
-    record, _ = next_record(*second, [first_record(*first)])
-    assert tested(as_recorded(second[1], record)) == tested(first[1]) != tested(second[1])
+    later = Splitter(Data(), seed=24)
+    record, _ = later.decide(second[0], [Splitter(Data(), seed=0).decide(first[0])[0]])
+    assert tested(later.owners(second[0], record)) == tested(first[1]) != tested(second[1])
 
 
 def test_two_words_for_unknown_patients_do_not_hide_each_other():

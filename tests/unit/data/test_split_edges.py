@@ -5,7 +5,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from quorate.data.splitting._scoring_split import ScoringSplitter
+from quorate.data.splitting.scoring_split import ScoringSplitter
 from quorate.data.train_test_split import stratified
 from quorate.plugin import Images
 from quorate.schemas.splits import SplitRecord

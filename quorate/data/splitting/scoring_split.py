@@ -2,15 +2,18 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from itertools import compress
 
 import numpy as np
 
 from quorate.data.image_contents import with_contents
 from quorate.data.images import Images, Mask
 from quorate.data.splitting.group_split import units_of
+from quorate.data.splitting.guard import may_test_on
 from quorate.data.splitting.owners import Owner, Owners, owners_of
+from quorate.data.splitting.record_keys import KnownKeys, group_aliases
 from quorate.data.splitting.run_split import Splitter
-from quorate.data.splitting.split_records import LEARNED_FROM, _keys, _Uses, group_aliases
+from quorate.data.splitting.split_records import record_of
 from quorate.schemas.splits import SplitChanges, SplitRecord
 
 
@@ -19,14 +22,14 @@ def learned_from(images: Images, record: SplitRecord) -> tuple[Mask, Mask]:
 
     Names of files do not count, because next month's `cat/1.png` is another image. The images need their `contents`.
     """
-    uses = _Uses(record)
-    learned = set[str]().union(*(keys for use, keys in uses.keys.items() if use in LEARNED_FROM))
-    contents, _, _, copies = zip(*(_keys(images, i) for i in range(len(images))), strict=True)
-    pictures = {copy for copy, content in zip(copies, contents, strict=True) if content in learned}
-    same = np.array([copy in pictures for copy in copies])
-    units = np.array(units_of(images))
-    related = np.isin(units, units[same | np.array([not learned.isdisjoint(own) for own in group_aliases(images)])])
-    return same, related & ~same
+    known = KnownKeys(record)
+    copies = images.copies or images.contents
+    learned = {copy for copy, content in zip(copies, images.contents, strict=True) if known.has_learned([content])}
+    same = np.array([copy in learned for copy in copies])
+    is_learned = same | np.array([known.has_learned(aliases) for aliases in group_aliases(images)])
+    units = units_of(images)
+    is_seen = ~may_test_on(units, compress(units, is_learned))
+    return is_seen & same, is_seen & ~same
 
 
 @dataclass(frozen=True)
@@ -38,11 +41,10 @@ class ScoringSplitter(Splitter):
     ) -> tuple[SplitRecord, SplitChanges | None]:
         """The earlier records as one, and how many images they keep out of the test."""
         earlier = [*earlier, *filter(None, [namesake])]
-        is_complete, keeps_groups = all(r.is_complete for r in earlier), any(r.keeps_groups for r in earlier)
-        record = _Uses(*earlier).updated([], is_complete=is_complete, keeps_groups=keeps_groups)
+        record = record_of((), earlier, keeps_groups=any(record.keeps_groups for record in earlier))
         owners = self.owners(images, record)
         left_out = sum(own.not_tested for own in (owners.clients | owners.held_out).values())
-        return record, SplitChanges(new=0, not_tested=left_out, is_complete=is_complete)
+        return record, SplitChanges(new=0, not_tested=left_out, is_complete=record.is_complete)
 
     def guess(self, images: Images) -> SplitRecord:
         """A site without a record of the model's run has taken no part in it."""
