@@ -11,7 +11,7 @@ from quorate.data.images import Images, Mask
 from quorate.data.splitting.group_split import units_of
 from quorate.data.splitting.guard import may_test_on
 from quorate.data.splitting.owners import Owner, Owners, owners_of
-from quorate.data.splitting.record_keys import KnownKeys, group_aliases
+from quorate.data.splitting.record_keys import KnownKeys, group_aliases, key_set, key_text
 from quorate.data.splitting.run_split import Splitter
 from quorate.data.splitting.split_records import record_of
 from quorate.schemas.splits import SplitChanges, SplitRecord
@@ -42,6 +42,7 @@ class ScoringSplitter(Splitter):
         """The earlier records as one, and how many images they keep out of the test."""
         earlier = [*earlier, *filter(None, [namesake])]
         record = record_of((), earlier, keeps_groups=any(record.keeps_groups for record in earlier))
+        record = _with_joined_groups(record, with_contents(images))
         owners = self.owners(images, record)
         left_out = sum(own.not_tested for own in (owners.clients | owners.held_out).values())
         return record, SplitChanges(new=0, not_tested=left_out, is_complete=record.is_complete)
@@ -54,8 +55,8 @@ class ScoringSplitter(Splitter):
         """The owners with test images only. Later tasks do not know near copies, so these do not count here either."""
         images = replace(with_contents(images), copies=())
         owners = owners_of(images, self.data, seed=self.seed, site=self.site)
-        same, related = learned_from(images, record or self.guess(images))
-        seen = {images.contents[i] for i in np.flatnonzero(same | related)}
+        record = record or self.guess(images)
+        seen = _seen_files(images, record) | key_set(record.seen.get("test", ""))
 
         def tested(owner: Owner) -> Owner:
             return owner.testing(np.flatnonzero([content not in seen for content in owner.images.contents]))
@@ -65,3 +66,16 @@ class ScoringSplitter(Splitter):
             clients={name: tested(owner) for name, owner in owners.clients.items()},
             held_out={name: tested(owner) for name, owner in owners.held_out.items()},
         )
+
+
+def _with_joined_groups(record: SplitRecord, images: Images) -> SplitRecord:
+    """The record that lists as `seen` the images of each group that shares a file with a group that was learned."""
+    joined = _seen_files(replace(images, copies=images.contents), record)
+    further = joined - _seen_files(replace(images, copies=()), record)
+    return record.model_copy(update={"seen": {"test": key_text(further)}}) if further else record
+
+
+def _seen_files(images: Images, record: SplitRecord) -> set[str]:
+    """The contents of the images whose units the model of a record has learned from."""
+    same, related = learned_from(images, record)
+    return set(compress(images.contents, same | related))

@@ -5,6 +5,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from quorate.data.splitting.record_keys import group_key
 from quorate.data.splitting.scoring_split import ScoringSplitter
 from quorate.data.train_test_split import stratified
 from quorate.plugin import Images
@@ -25,3 +26,16 @@ def test_the_record_of_a_scoring_run_is_complete_only_if_every_earlier_one_is(co
     earlier = [SplitRecord(keys={}, is_complete=is_complete) for is_complete in complete]
     record, changes = ScoringSplitter(Data(), 0).decide(images, earlier)
     assert record.is_complete == changes.is_complete == expected
+
+
+def test_a_scoring_run_leaves_out_a_patient_who_shares_a_file_with_a_learned_one_but_a_stored_run_keeps_its_images():
+    files = [f"{number:08}" for number in (0, 0, 1, 2)]
+    images = Images(
+        [Path(f"{i}.png") for i in range(4)], np.zeros(4, np.int64), classes=("cat",), domains=("all",) * 4,
+        groups=("ann", "anne", "anne", "bob"), contents=tuple(files),
+    )  # fmt: skip
+    splitter = ScoringSplitter(Data(), 0)
+    stored = SplitRecord(keys={"train": group_key("ann")})
+    record, changes = splitter.decide(images, [stored])
+    tested = [splitter.owners(images, own).find("client-0").parts.test.tolist() for own in (record, stored)]
+    assert tested == [[3], [2, 3]] and changes.not_tested == 3
