@@ -43,7 +43,7 @@ def may_test_on(units: Iterable[str], learned: Iterable[str]) -> Mask:
 def guarded(table: Table) -> list[Row]:
     """Return the table in which no validation or test image is scored if its unit is learned in another part.
 
-    For a test image, near copies belong to the unit too.
+    For a test image, near copies belong to the unit too. What an earlier run has learned counts, wherever it is now.
     """
     allowed = {
         "val": _may_score_rows(table, row_units(table)),
@@ -54,5 +54,6 @@ def guarded(table: Table) -> list[Row]:
 
 
 def _may_score_rows(table: Table, units: Iterable[str]) -> Mask:
-    placed = [(unit, row.part) for unit, row in zip(units, table, strict=True)]
-    return may_score(placed, ((unit, part) for unit, part in placed if part in LEARNED_FROM))
+    pairs = list(zip(units, table, strict=True))
+    learned = ((unit, row.use) for unit, row in pairs if row.use in LEARNED_FROM)
+    return may_score(((unit, row.part) for unit, row in pairs), learned)

@@ -247,3 +247,12 @@ def test_a_central_test_beside_a_given_split_loses_the_frames_of_training_videos
     (own,) = owners.held_out.values()
     tested = {scenes[own.images.paths[i]] for i in own.parts.test}
     assert len(tested) >= 8 and tested <= set(range(40, 50))
+
+
+def test_a_near_copy_of_an_image_that_was_learned_and_is_now_held_out_is_not_tested():
+    first = given([("ann", "train"), ("bob", "train")])
+    rows = [("ann", "test"), ("bob", "train"), ("cy", "test"), ("dee", "test")]
+    later = given(rows, domains=("away", "all", "all", "all"), near_copies=("scene", "b", "scene", "d"))
+    splitter = Splitter(Data(hold_out=("away",)), 0)
+    record = splitter.decide(later, [Splitter(Data(), 0).decide(first)[0]])[0]
+    assert sides(splitter.owners(later, record)) == {Path("1.png"): "train", Path("3.png"): "test"}
