@@ -194,11 +194,9 @@ def _labelled(owners: Sequence[Owner]) -> Iterator[tuple[Labelled, torch.Tensor]
     start = 0
     for owner in owners:
         is_learned[start + np.concatenate([owner.parts.train, owner.parts.val])] = True
-        for turn, part in enumerate((owner.parts.test, *owner.parts.test_folds)):
-            turns[start + part] = turn
-            is_tested[start + part] = True
-        for turn, part in enumerate(owner.parts.beside_folds if owner.parts.test_folds else (), start=1):
-            turns[start + part] = turn
+        for scored in owner.parts.scored_turns:
+            turns[start + scored.whole] = 1 + max(scored.left_out, default=-1)
+            is_tested[start + scored.images] = True
         start += len(owner.images)
     tested = is_tested.nonzero()[:, 0]
     queries = tested[evenly(len(tested), MOST_SEARCHED)]

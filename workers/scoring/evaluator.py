@@ -111,7 +111,7 @@ class Evaluator:
         choosing = choosing_places(owner, inputs.owners, self._experiment)
         test = replace(test, has_rare_class=has_rare_class(inputs.incoming))
         found = Evaluation(owner, train, val, test, zero_shot, earlier, choosing, turns)
-        if owner.parts.folds and self._measures_doubt:
+        if self._measures_doubt:
             found = replace(found, folds=tuple(scorer.like_delivered(owner, examples)))
         return self._result(slot, found, metrics, encodes + more_encodes), found
 
@@ -196,7 +196,7 @@ class Evaluator:
         may_stop = self.inputs.age > 0 and protection_of(self._experiment).limits.may_end_anywhere
         return may_stop or self.inputs.has_last_version or not self.inputs.method.traits.trains
 
-    @property
+    @cached_property
     def _measures_doubt(self) -> bool:
         """A site calibrates its own copy of the model in any run. The pool measures only what a site would send."""
         experiment = self._experiment

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cache, cached_property
 
 import numpy as np
 import torch
@@ -72,8 +72,9 @@ class Scorer:
 
     def tested(self, owner: Owner, examples: Examples) -> Scored:
         """The logits for all images that an owner tests on, each from the model that has not learned from it."""
-        folds = [self.left_out(owner, examples, fold) for fold in range(len(owner.parts.test_folds))]
-        return joined(folds) or self.logits(self._without(), examples, owner.parts.test)
+        turns = owner.parts.scored_turns
+        found = [self.logits(self._without(*turn.left_out), examples, turn.images) for turn in turns]
+        return joined(found) or found[0]
 
     def left_out(self, owner: Owner, examples: Examples, fold: int, folds: tuple[int, ...] = ()) -> Scored:
         """The logits for a fold, from the model that leaves it out. folds: all that it leaves out, if these are two."""
@@ -104,10 +105,10 @@ class Scorer:
         """
         folds = owner.parts.whole_folds
         scaled = list[Scored]()
-        delivered = self._spreads(self._without(), examples, folds)
+        delivered = cache(lambda: self._spreads(self._without(), examples, folds))
         for fold, images in enumerate(owner.parts.folds):
             own, is_other = self._spreads(self._without(fold), examples, folds), torch.arange(len(folds)) != fold
-            factor = (delivered[is_other].sum() / own[is_other].sum()).nan_to_num(1.0, 1.0)
+            factor = (delivered()[is_other].sum() / own[is_other].sum()).nan_to_num(1.0, 1.0)
             found = self.left_out(owner, examples, fold)
             scaled.append(Scored(factor * found.logits, found.y, units_in(owner, images)))
         return scaled

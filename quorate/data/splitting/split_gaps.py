@@ -56,9 +56,10 @@ def find_gaps(owners: Owners, *, has_earlier: bool = False, is_private: bool = F
         return sum((_class_counts(owner.images, part) for owner, part in parts), zeros)
 
     trained = counts((owner, owner.parts.train) for owner in clients)
+    turns = [(owner, turn) for owner in clients for turn in owner.parts.scored_turns]
     one_fold: dict[str, int] = {}
     for fold in range(FOLDS):
-        inside = counts((owner, owner.parts.whole_folds[fold]) for owner in clients if owner.parts.test_folds)
+        inside = counts((owner, turn.whole) for owner, turn in turns if fold in turn.left_out)
         one_fold |= dict.fromkeys(compress(owners.classes, (inside == trained) & (trained > 0)), fold)
     return Gaps(
         owners=causes,
