@@ -42,7 +42,8 @@ class ScoringSplitter(Splitter):
         """The earlier records as one, and how many images they keep out of the test."""
         earlier = [*earlier, *filter(None, [namesake])]
         record = record_of((), earlier, keeps_groups=any(record.keeps_groups for record in earlier))
-        record = _with_joined_groups(record, with_contents(images))
+        if not self.independent:  # with privacy, no copy may join two units
+            record = _with_seen_copies(record, with_contents(images))
         owners = self.owners(images, record)
         left_out = sum(own.not_tested for own in (owners.clients | owners.held_out).values())
         return record, SplitChanges(new=0, not_tested=left_out, is_complete=record.is_complete)
@@ -52,7 +53,7 @@ class ScoringSplitter(Splitter):
         return SplitRecord(keys={})
 
     def owners(self, images: Images, record: SplitRecord | None) -> Owners:
-        """The owners with test images only. Later tasks do not know near copies, so these do not count here either."""
+        """The owners with test images only. Later tasks do not know copies, so only those in the record count."""
         images = replace(with_contents(images), copies=())
         owners = owners_of(images, self.data, seed=self.seed, site=self.site)
         record = record or self.guess(images)
@@ -68,9 +69,9 @@ class ScoringSplitter(Splitter):
         )
 
 
-def _with_joined_groups(record: SplitRecord, images: Images) -> SplitRecord:
-    """The record that lists as `seen` the images of each group that shares a file with a group that was learned."""
-    joined = _seen_files(replace(images, copies=images.contents), record)
+def _with_seen_copies(record: SplitRecord, images: Images) -> SplitRecord:
+    """The record that lists as `seen` the images that only a copy or a near copy connects with what was learned."""
+    joined = _seen_files(replace(images, copies=images.near_copies or images.copies or images.contents), record)
     further = joined - _seen_files(replace(images, copies=()), record)
     return record.model_copy(update={"seen": {"test": key_text(further)}}) if further else record
 

@@ -125,14 +125,14 @@ def is_leak(scored: Used, learned: Used, *, is_earlier: bool) -> bool:
     return scored.place != learned.place
 
 
-def plain_leaks(photos, scored, now, before, link_of_test: str) -> Iterator[Used]:
+def plain_leaks(photos, scored, now, before) -> Iterator[Used]:
     """A unit is all that patients and copies connect. Of a deleted photo, only the file and the patient are known."""
     units = {}
-    for link in ("file", "picture", "scene"):
+    for link in ("picture", "scene"):
         roots = connected([photo.file, photo.patient, getattr(photo, link)] for photo in photos)
         units[link] = {key: root for p, root in zip(photos, roots, strict=True) for key in (p.file, p.patient) if key}
     for one in scored:
-        unit = units["picture" if one.place == "val" else link_of_test]
+        unit = units["picture" if one.place == "val" else "scene"]
         for is_earlier, learned in ((False, now), (True, before)):
             related = (x for x in learned if unit[one.photo.file] in map(unit.get, (x.photo.file, x.photo.patient)))
             if any(is_leak(one, other, is_earlier=is_earlier) for other in related):
@@ -165,7 +165,7 @@ def scored_and_leaks(seed: int, kinds) -> tuple[list[Used], list[Used]]:
     _, now, scored = run(ScoringSplitter(splitter.data, 0) if only_scores else splitter, photos, kinds, *earlier)
     if "private" in kinds:
         return scored, list(private_leaks(scored, now, before, by_patient=by_patient))
-    return scored, list(plain_leaks(photos, scored, now, before, "file" if only_scores else "scene"))
+    return scored, list(plain_leaks(photos, scored, now, before))
 
 
 def test_an_image_may_be_scored_if_its_unit_is_learned_nowhere_but_in_its_own_place():

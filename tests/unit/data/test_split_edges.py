@@ -1,5 +1,6 @@
 """Splits of very small classes, and of runs whose earlier records have gaps."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -39,3 +40,18 @@ def test_a_scoring_run_leaves_out_a_patient_who_shares_a_file_with_a_learned_one
     record, changes = splitter.decide(images, [stored])
     tested = [splitter.owners(images, own).find("client-0").parts.test.tolist() for own in (record, stored)]
     assert tested == [[3], [2, 3]] and changes.not_tested == 3
+
+
+@pytest.mark.parametrize("kind", ["copies", "near_copies"])
+@pytest.mark.parametrize(("is_private", "expected"), [(False, [2]), (True, [1, 2])])
+def test_a_scoring_run_leaves_out_a_copy_of_a_learned_image_unless_it_is_private(kind, is_private, expected):
+    files = tuple(f"{number:08}" for number in range(3))
+    listed = Images(
+        [Path(f"{i}.png") for i in range(3)], np.zeros(3, np.int64), classes=("cat",), domains=("all",) * 3,
+        contents=files,
+    )  # fmt: skip
+    compared = replace(listed, **{"copies": files, kind: (files[0], files[0], files[2])})
+    splitter = ScoringSplitter(Data(), 0, independent=is_private)
+    record, changes = splitter.decide(compared, [SplitRecord(keys={"train": files[0]})])
+    assert splitter.owners(listed, record).find("client-0").parts.test.tolist() == expected
+    assert changes.not_tested == len(files) - len(expected)
