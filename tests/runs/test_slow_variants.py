@@ -204,7 +204,8 @@ def test_a_variant_whose_only_site_dies_holds_no_other(ticking, method):
     assert [absent.name for absent in outcome.report.missing] == ["south"]
 
 
-@pytest.mark.parametrize(("method", "failure"), [("licfl", FAILS), ("user_centric", REFUSES)], ids=["fails", "refuses"])
+@both
+@pytest.mark.parametrize("failure", [REFUSES, FAILS], ids=["refuses", "fails"])
 def test_a_variant_whose_only_site_cannot_train_does_not_fail_the_run(images, tmp_path, method, failure):
     sites = Federation(tmp_path, images, [Trouble("south", "train", 1, inf, failure)], seconds=FAST)
     outcome = sites.run(experiment(method))
@@ -230,11 +231,12 @@ def test_the_stream_of_a_simulated_owner_that_has_left_holds_no_other(listed, tm
 
 
 def test_by_default_every_stream_is_trained_however_many_owners_there_are(tmp_path):
-    root = paint(tmp_path / "images", domains=("flat",), per_class=22) / "flat"
-    data = {"name": "folder", "params": {"root": str(root)}, "partition": {"name": "iid", "params": {"clients": 13}}}
+    """There are more streams than the 20 versions that other methods get."""
+    root = paint(tmp_path / "images", domains=("flat",), per_class=40) / "flat"
+    data = {"name": "folder", "params": {"root": str(root)}, "partition": {"name": "iid", "params": {"clients": 24}}}
     document = {"data": data, "model": BACKBONE, "method": "user_centric", "evaluate": UNSCORED}
     counted = updates_in_variants(embedded.run(read(document, "r", {}), tmp_path))
-    assert len(counted) == 13 and min(counted.values()) >= 2
+    assert len(counted) == 24 and min(counted.values()) >= 2
 
 
 @both
