@@ -412,10 +412,8 @@ def test_the_wait_for_a_member_that_has_just_died_promises_no_limit_that_the_pau
 
 
 @pytest.mark.parametrize("failure", [None, PENDING], ids=["dead", "pending"])
-@pytest.mark.parametrize(
-    ("kind", "base", "min_updates"),
-    [("describe", 0, 0), ("encode", 0, 2), ("train", 1, 0), ("train", 1, 2), ("evaluate", 2, 0), ("evaluate", 2, 2)],
-)
+@pytest.mark.parametrize("min_updates", [0, 2])
+@pytest.mark.parametrize(("kind", "base"), [("describe", 0), ("encode", 0), ("train", 1), ("evaluate", 2)])
 def test_no_limit_is_exceeded_for_a_needed_site_that_never_answers(ticking, kind, base, failure, min_updates):
     ticking.troubles, seen = [Trouble("south", kind, base, failure=failure)], []
     rounds = {"versions": 2, "quorum": 4, "floor": 4, "deadline_s": 8, "retries": 1, "min_updates": min_updates}
