@@ -17,12 +17,15 @@ from quorate import ConfigError
 from quorate.reports.html import pictures
 from tests.support.embedded import ignore
 from tests.support.export_formats import assert_export_as_recorded
-from tests.support.objectives import TEXTS, RecordedSite, command
+from tests.support.objectives import ABLE, TEXTS, RecordedSite, command
 from tests.support.product import Experiment, FileBlobs, Runtime, plan
 from tests.support.product import run as runs
 from tests.support.scenes import THINGS, draw_scenes, scenes_experiment
+from tests.support.small_runs import JOINT_ONLY
 
 FILES = [f"{n}.png" for n in range(3, 80, 4)]
+SCORED_ELSEWHERE = ("cca", "clipped_logistic", "fedavg", "fedclip", "logistic", "zero_shot")
+"""Other tests compare the scores of these methods with those of the untrained model."""
 
 
 @pytest.fixture(scope="module")
@@ -56,6 +59,18 @@ def test_training_on_several_labels_helps(results, method):
 @pytest.mark.parametrize("method", ["fedavg", "fedclip"])
 def test_training_on_captions_helps(results, method):
     assert results["captions", method].accuracy > results["captions", method].zero_shot + 0.05
+
+
+@pytest.mark.parametrize(
+    ("objective", "method"),
+    [pair for pair in ABLE if pair[1] not in SCORED_ELSEWHERE and pair != ("captions", "promptfl")],
+)
+def test_the_other_methods_end_with_a_model_that_scores(table, objective, method):
+    experiment = scenes_experiment(table, objective, method, 2)
+    experiment["rounds"] |= (
+        {"in_flight": 1, "quorum": 1, "floor": 1} if method == "centralised" else {"clients_per_task": 3}
+    )
+    assert quorate.run(experiment, evaluate=JOINT_ONLY).accuracy > 0.15
 
 
 def test_predictions_have_the_recall_that_the_run_reports(results, table):

@@ -179,8 +179,9 @@ def test_an_objective_is_learnt_on_a_gpu(objective: str, method: str, table: Pat
     result = run_and_predict(
         scenes_experiment(table, objective) | {k: asked[k] for k in ("device", "model", "method", "rounds", "evaluate")}
     )
+    assert not any(row["lost"] or row["rejected"] for row in result.clients)
     if method == "cca":  # it has no loss, and chooses by recall
-        assert result.details.version >= 2 and not any(row["lost"] or row["rejected"] for row in result.clients)
+        assert result.details.version >= 2
         return
     if method in ("logistic", "clipped_logistic"):  # their updates report no loss
         assert result.details.ranking.auc.value > result.details.ranking.zero_shot
