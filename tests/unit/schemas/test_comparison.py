@@ -133,7 +133,8 @@ def test_another_split_in_a_simulation_names_the_command_that_holds_it_equal() -
 
 
 def test_the_seeds_of_a_partition_that_leaves_images_out_stay_one_group() -> None:
-    pool = {"sites": None, "data": {"name": "shapes", "partition": {"name": "long_tailed", "params": {"clients": 2}}}}
+    partition = {"name": "long_tailed", "params": {"clients": 2}}
+    pool = {"sites": None, "data": {"name": "shapes", "params": {"per_class": 3}, "partition": partition}}
     runs = {f"r{i}": on_images(i, train, "de", has_digests=False, **pool) for i, train in enumerate(("ab", "abc"))}
     assert [run.group for run in compare(runs).runs] == ["a", "a"]
 
