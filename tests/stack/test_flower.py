@@ -151,7 +151,7 @@ def test_tasks_are_read_as_version_client_and_kind(page: Page) -> None:
 
 
 def test_a_task_page_tells_where_it_ran_and_shows_no_grant(page: Page) -> None:
-    for path in task_pages(page, "/tasks")[:3]:
+    for path in task_pages(page, "/tasks"):
         page.goto(path)
         expect(page.locator("body")).to_contain_text("quorate.execute")
         assert "X-Amz" not in page.content()
