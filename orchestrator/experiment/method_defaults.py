@@ -158,7 +158,9 @@ def _has_default_steps(method: Method, written: Choice) -> bool:
 
 def _asks_for_opening(method: Method) -> bool:
     """A class from outside may rely on the backbone's own features, unless it changes only the server's half."""
-    is_meant = is_bundled(method) or "traits" in vars(type(method)) or replaced_hooks(method) <= SERVER_HOOKS
+    is_meant = (
+        is_bundled(method) or "traits" in vars(type(method)) or replaced_hooks(method) <= {"__init__", *SERVER_HOOKS}
+    )
     return can_open(method) and is_meant
 
 

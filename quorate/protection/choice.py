@@ -40,6 +40,11 @@ def recorded_protection(experiment: Mapping[str, Any]) -> Protection:
     return protection_of(Experiment.model_construct(**known))
 
 
+def started_protection(started: StartedEvent) -> Protection:
+    """Return the `recorded_protection` of a run. Split numbers show its masks even if the experiment is lost."""
+    return recorded_protection(started.experiment or {"secure_aggregation": started.split_numbers})
+
+
 def protection_label(experiment: Mapping[str, Any]) -> str:
     """Return e.g. `none` or `masks, floor 3; epsilon 8 per image` for a journal's experiment; empty if it has none."""
     if not experiment:
@@ -49,7 +54,7 @@ def protection_label(experiment: Mapping[str, Any]) -> str:
 
 def promise_of(started: StartedEvent) -> str:
     """Say in one line what is protected in the run that began with this event; empty if nothing is."""
-    return recorded_protection(started.experiment).promise(started)
+    return started_protection(started).promise(started)
 
 
 @cache

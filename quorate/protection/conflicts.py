@@ -34,7 +34,8 @@ def _without_route(method: Method) -> str:
     """Why a method can neither clip nor take noisy steps, and the cure."""
     if not is_bundled(method) and (hooks := unsafe_hooks(method)):
         own = joined([f"`{hook}`" for hook in hooks], None)
-        return f"has its own {own}, for which Quorate cannot vouch; inherit from LocalMethod, and write `local`"
+        cure = "inherit directly from LocalMethod, and leave `train` to it"
+        return f"has its own {own}, for which Quorate cannot vouch; {cure}"
     return f"{_against_steps(method)}; use logistic, fedclip, or fedavg with an adapter on frozen features"
 
 

@@ -1,7 +1,7 @@
 """What all protections with noise share (differential privacy). Owners add all of it, and the coordinator none.
 
-The coordinator gives all noisy sums the same weight. Weights would change how much one owner can move the sum, and the
-coordinator could choose them so that a sum shows a single update.
+Where the coordinator adds the updates up, all have the same weight. Weights would change how much one owner can move
+the sum, and the coordinator could choose them so that a sum shows a single update.
 """
 
 from __future__ import annotations
@@ -54,10 +54,17 @@ def epsilon_at_most(spent: PrivacySpent, norms: float) -> str:
     return f"epsilon is at most {group_epsilon(spent, norms):g}"
 
 
+def secret_parts(spent: PrivacySpent, floor: int) -> Iterator[str]:
+    """Say what the guarantee assumes if `floor` owners make the noise together; nothing if that is not on record."""
+    if floor > 1:
+        yield f"That assumes that {floor} owners per sum keep their noise secret."
+        yield f"Against one of them, which knows its own, {epsilon_at_most(spent, sqrt(floor / (floor - 1)))}."
+
+
 class Noised(Protection):
     """A protection with noise."""
 
-    spares_one_owner = False  # a sum is divided by the quorum, so a lower one would enlarge the steps and the noise
+    spares_one_owner = False  # a sum of fewer owners has more noise for its size
 
     @property
     def plain_method(self) -> Choice:

@@ -38,7 +38,8 @@ def expected_price(experiment: Experiment, owners: Owners | None = None) -> str:
     if privacy is None:
         return ""
     count = len(owners.clients) if owners else len(experiment.sites or ())
-    shares = min(count, experiment.rounds.floor) if experiment.secure_aggregation else 1
+    is_shared = experiment.secure_aggregation and experiment.method_profile.private_form_of  # noisy steps share none
+    shares = min(count, experiment.rounds.floor) if is_shared else 1
     budget = Budget.of(privacy)
     noise = budget.noise_multiplier * sqrt(
         count / shares / max(1, min(experiment.rounds.versions, budget.participations))

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from quorate.data.multimaps import lists_by_key
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.outcome._sentences import Detail
-from quorate.protection.choice import recorded_protection
+from quorate.protection.choice import recorded_protection, started_protection
 from quorate.protection.demands import NO_GUARANTEE, RunFacts
 from quorate.reports.document import Markdown, Section
 from quorate.reports.exported import Exported
@@ -32,7 +32,7 @@ def in_plain_words(report: Report, started: StartedEvent, earlier: ContinuedEven
     """Yield the sentences of the first screen."""
     experiment = started.experiment
     run = RunFacts(started.with_split_numbers(report.split_numbers), report.privacy)
-    account = recorded_protection(experiment).account(run)
+    account = started_protection(run.started).account(run)
     if not experiment:
         yield "Not on record."
     elif not experiment.get("sites"):

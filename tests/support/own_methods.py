@@ -1,6 +1,7 @@
 """Methods from outside of Quorate: some that leave the images to it, and some that try to get around the noise."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import torch
 from torch import nn
@@ -102,6 +103,14 @@ class OwnHead(ClippedLogistic):
         return nn.Sequential(nn.BatchNorm1d(setting.dim), super().build(setting, group, generator))
 
 
+class OwnAdapter(PerAda):
+    """The bundled `train` would fit the model of this adapter without noise first."""
+
+    def __init__(self, params):
+        super().__init__(params)
+        self.adapter = SimpleNamespace(build=lambda setting, _: Shifted(setting), cached=True)
+
+
 class Pools(FedClip):
     traits = Traits(pools=True)
 
@@ -120,9 +129,12 @@ class HalfSteps(FedClip):
     class Params(FedClip.Params):
         factor: float = 0.5
 
+    params: Params
+
     def merge(self, state, folded, server_lr):
         return super().merge(state, folded, server_lr * self.params.factor)
 
 
 class ClaimsNoisyState(PerAda):
     traits = replace(PerAda.traits, noisy_state=True)
+    params: PerAda.Params

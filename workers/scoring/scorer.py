@@ -53,8 +53,16 @@ class Scorer:
 
     @one_thread()
     def logits(self, model: nn.Module, examples: Examples, part: Indices) -> Scored:
-        """What a model makes of some of the examples."""
-        return Scored.of(model, select(examples, part), self.setting.texts.device)
+        """What a model makes of some of the examples.
+
+        Noisy scores assume that no image changes the answer for another, so a model from outside gets one at a time.
+        """
+        experiment = self.setting.experiment
+        device = self.setting.texts.device
+        if experiment.evaluate.noisy_scores and ":" in experiment.method.name and len(part):
+            found = [Scored.of(model, select(examples, image), device) for image in np.split(part, len(part))]
+            return joined(found) or found[0]
+        return Scored.of(model, select(examples, part), device)
 
     def zero_shot(self, features: Examples, part: Indices) -> Scored:
         """The same for the frozen backbone."""

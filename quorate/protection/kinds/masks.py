@@ -1,7 +1,7 @@
 """Masks without noise: `secure_aggregation` without `privacy`, as sites at the level `masks` demand.
 
-An update leaves as masked integers, beside its seed, sealed for the key holder. Its weight is 1, or in a running sum
-the owner's number of training images. The method's metrics stay behind. The coordinator reads only sums of
+An update leaves as masked integers, beside its seed, sealed for the key holder. Its weight is 1; in a running sum it
+may be the owner's number of training images. The method's metrics stay behind. The coordinator reads only sums of
 `rounds.floor` or more updates, if the key holder is another party; only an enrolled site checks that. The sums are
 exact, and may include moments and test images. One can show whether an image was used, and a comparison of sums can
 single an owner out.

@@ -5,6 +5,7 @@ The method trains as usual. The owner clips its whole update to `privacy.clip`, 
 
 - Without masks, each owner adds all the noise, and the coordinator reads each noisy update.
 - With masks, each adds a part, so that `rounds.floor` parts make the whole, and the coordinator reads only their sum.
+  The guarantee then needs so many owners per sum that keep their noise secret.
 
 The coordinator names the norm and the noise, and counts the participations. A site checks neither, and draws new noise
 if it is asked again. Exact numbers of images, classes and scores still leave, and epsilon does not cover them. So sites
@@ -21,7 +22,7 @@ from typing import TYPE_CHECKING, ClassVar
 from quorate.protection import steps
 from quorate.protection.masked import TOO_LARGE, Masked, MaskedSums, invalid_sum
 from quorate.protection.mechanism import Arrivals, Coordinator, Job, Opened, Outgoing, Protected
-from quorate.protection.noised import Noised, NoisyUpdates, privacy_of
+from quorate.protection.noised import Noised, NoisyUpdates, privacy_of, secret_parts
 from quorate.schemas.events import StartedEvent
 from quorate.schemas.privacy import LEVELS, AdaptiveClip, Instructions, PrivacySpent
 
@@ -108,6 +109,10 @@ class MaskedNoisePerOwner(Masked, NoisePerOwner):
     def mechanism(self, method: Method) -> ClippedUpdates:
         """The same for every method."""
         return MaskedClippedUpdates(self.experiment, method)
+
+    def assumptions(self, spent: PrivacySpent) -> Iterator[str]:
+        """The owners must keep their parts of the noise secret."""
+        return secret_parts(spent, self.experiment.rounds.floor)
 
 
 class ClippedUpdates(NoisyUpdates):

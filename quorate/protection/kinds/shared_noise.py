@@ -22,7 +22,7 @@ from quorate.protection import steps
 from quorate.protection.kinds.noise import NoisySteps, NoisySums, PerUnit
 from quorate.protection.masked import BoundedSums, Masked, MaskedSums, invalid_sum
 from quorate.protection.mechanism import Arrivals, Coordinator, Job, Opened, Outgoing, Protected
-from quorate.protection.noised import epsilon_at_most
+from quorate.protection.noised import secret_parts
 from quorate.schemas.privacy import MASKS_FROM, MAX_IN_FLIGHT, PrivacySpent, Terms
 from quorate.schemas.rounds import with_floor
 
@@ -69,11 +69,7 @@ class SharedNoise(Masked, PerUnit):
     def assumptions(self, spent: PrivacySpent) -> Iterator[str]:
         """Add that the owners must keep their parts of the noise secret."""
         yield from super().assumptions(spent)
-        floor = self.experiment.rounds.floor
-        if floor < 2:  # it is not on record
-            return
-        yield f"That assumes that {floor} owners per sum keep their noise secret."
-        yield f"Against one of them, which knows its own, {epsilon_at_most(spent, sqrt(floor / (floor - 1)))}."
+        yield from secret_parts(spent, self.experiment.rounds.floor)
 
 
 class MaskedNoisySums(MaskedSums, NoisySums):

@@ -1,5 +1,6 @@
 """A method from outside gets its noise from Quorate, whatever it states."""
 
+import numpy as np
 import pytest
 import torch
 
@@ -9,6 +10,7 @@ from quorate.learning.privacy.routes import takes_noisy_steps, vouched_traits
 from quorate.protection.choice import protection_of
 from quorate.schemas.errors import Refused
 from quorate.schemas.privacy import Instructions
+from quorate.workers.scoring.scorer import Scorer
 from tests.support import own_methods
 from tests.support.noisy_steps import labelled, releases
 from tests.support.product import ALL, fingerprint, plan
@@ -27,6 +29,7 @@ LEAKING = {
     "ExactSums": "",
     "Unclipped": "`train`",
     "OwnHead": "`build`",
+    "OwnAdapter": "`__init__`",
     "Pools": "",
 }
 
@@ -88,3 +91,14 @@ def test_a_subclass_cannot_declare_an_exact_personal_model_private():
 def test_only_another_server_half_inherits_standardised_features(name, inherits):
     asked = read({"sites": ["a", "b"], "method": named(name)}, "r", {})
     assert asked.model.standardise == inherits
+
+
+def test_one_test_image_changes_no_other_answer_of_a_model_from_outside():
+    def centred(x):
+        return x - x.mean(dim=0)
+
+    asked = written(method=named("PlainSteps"), privacy=PRIVACY, evaluate={"noisy_scores": True})
+    of = setting(asked)
+    scorer, examples = Scorer(made("PlainSteps"), of, ALL, {}), labelled(of, 6, seed=0)
+    with_it, without = (scorer.logits(centred, examples, np.arange(count)).logits for count in (6, 5))
+    assert len(with_it) == 6 and with_it[:5].equal(without)
