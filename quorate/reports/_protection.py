@@ -68,7 +68,7 @@ def section(report: Report, started: StartedEvent, evaluations: Evaluations, exp
     """Return what the first screen leaves out."""
     run = RunFacts(started, report.privacy, _owners_by_site(started, evaluations))
     # if the experiment is not on record, what the run has spent still tells of its noise
-    experiment = started.experiment or report.model_dump(include={"privacy"})
+    experiment = report.model_dump(include={"privacy"}) | started.experiment
     account = recorded_protection(experiment).account(run)
     said = [*_sent(report, started, export), *account.sums]
     if has_exact_figures(started, export):

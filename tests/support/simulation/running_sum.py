@@ -17,7 +17,8 @@ class StampSum(RunningSum):
     def __init__(self, state, world):
         self.world = world
         model = SimpleNamespace(server=world.servers.get(state.version, FIRST), tensors={"all": {}})
-        super().__init__(SimpleNamespace(plan=world.scenario.plan, state=state, model=model), lambda _: {}, step=1.0)
+        super().__init__(SimpleNamespace(plan=world.scenario.plan, state=state, model=model), lambda _: {})
+        self.step = 1.0
 
     def merge(self, counted):
         """Add what the workers have masked: the new shares, less those that they replace. Raises MaskRefused."""
