@@ -12,7 +12,7 @@ import quorate
 from quorate import ConfigError
 from quorate.infra.plugins import plugin_class
 from quorate.learning import methods
-from tests.support.product import names, read
+from tests.support.product import names, plan, read
 from tests.support.site_federation import command
 from tests.support.stripes import folder, model
 
@@ -42,8 +42,8 @@ def document(method, **keys):
     return {"method": method, "model": {"backbone": model(weights="vit-for-gates")["backbone"]}, **keys}
 
 
-def resolutions(method):
-    for protection in PROTECTIONS:
+def resolutions(method, protections=PROTECTIONS):
+    for protection in protections:
         try:
             yield read(document(method, sites=list("abcd"), **protection), "r", {}).model_dump_json()
         except ConfigError as error:
@@ -58,7 +58,13 @@ def test_a_copy_resolves_like_the_original(name):
 @pytest.mark.parametrize("name", MAIN)
 def test_a_copy_from_outside_resolves_like_the_original(name):
     copy = f"{name[::-1]}:{plugin_class(methods.__name__, name).__name__}"
-    assert [text.replace(copy, name) for text in resolutions(copy)] == list(resolutions(name))
+    allowed = PROTECTIONS[:2] if name == "fedclip" else PROTECTIONS
+    assert [text.replace(copy, name) for text in resolutions(copy, allowed)] == list(resolutions(name, allowed))
+
+
+def test_noise_refuses_a_copy_from_outside_whose_own_train_would_get_the_images():
+    with pytest.raises(ConfigError, match="has its own `train`"):
+        plan(read(document("pilcdef:FedClip", sites=list("abcd"), **PROTECTIONS[2]), "r", {}))
 
 
 def outputs(method):
