@@ -30,6 +30,7 @@ from quorate.workers.scoring._doubt_sums import _margins, in_bins
 from quorate.workers.scoring.owner_scores import Scored
 from quorate.workers.scoring.scorer import Scorer
 from tests.support.product import ClientResult, Description, Evaluations, Event, OpenTask, Split, generator
+from tests.support.toys import written
 
 
 def honest(images, seed=0, spread=4.0):
@@ -217,7 +218,7 @@ def test_the_logits_of_each_fold_get_the_scale_of_the_delivered_model():
     images = Images([Path(f"{i}.png") for i in range(20)], np.zeros(20, np.int64), ("",) * 20, ("a", "b", "c"))
     owner = Owner("north", images, Parts(folds.ravel(), folds[0, :0], folds[0, :0], folds=tuple(folds)))
     models = {(): torch.nn.Identity(), **{(fold,): Scaled(fold + 0.5) for fold in range(5)}}
-    scorer = Scorer(None, SimpleNamespace(texts=x), "all", {}, models)
+    scorer = Scorer(None, SimpleNamespace(texts=x, experiment=written()), "all", {}, models)
     found = scorer.like_delivered(owner, Examples(x, torch.from_numpy(images.labels)))
     torch.testing.assert_close(torch.cat([fold.logits for fold in found]), x)
 
