@@ -106,7 +106,8 @@ def encode_update(client: Client, update: Update, *, private: Tensors, codec: Co
     private: the client's whole private state. residual = sent - decode(encode(sent)), for lossy codecs. Raises
     CodecError.
     """
-    tensors, next_private = update.tensors, update.private
+    tensors = update.tensors
+    next_private = update.private
     if codec.lossless:
         return EncodedUpdate(codec.encode(tensors, client.generator("codec")), next_private)
     sent = {k: t + private[RESIDUAL + k] if RESIDUAL + k in private else t for k, t in tensors.items()}
